@@ -134,6 +134,11 @@ func (n *Node) transferToBestVoter(ctx context.Context, r *raft.Raft, to string)
 	found := n.caller.pollNodes(ctx, voters)
 	slices.SortStableFunc(found.replies, func(a, b reply) int { return int(b.lastIndex) - int(a.lastIndex) })
 
+	// A node without file descriptors cannot ask, but Raft's own connections may still work.
+	if len(found.replies) == 0 && to == "" && r.LeadershipTransfer().Error() == nil {
+		return nil
+	}
+
 	err := errors.New("no other voting node is reachable")
 	for _, reply := range found.replies {
 		m := servers[reply.asked.ID]

@@ -41,10 +41,10 @@ groups:
         for: 5m # longer than the restart of a node
         labels: {severity: warning}
         annotations:
-          summary: Node {{ $labels.member }} does not answer the leader
+          summary: Node {{ $labels.member }} does not answer the leader, or cannot work
           description: >-
-            The failure of another node may stop the cluster. `kafkasync status` gives the cause. Start the node, or remove it
-            with `kafkasync member remove`.
+            The failure of another node may stop the cluster. `kafkasync status` gives the cause. Start or repair the node,
+            or remove it with `kafkasync member remove`.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncnodedown
 
       - alert: KafkasyncNodeNotScraped

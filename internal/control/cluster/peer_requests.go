@@ -116,6 +116,10 @@ type SelfReport struct {
 	Lacks     Tables      `json:"lacks"`     // captured tables that its config file omits
 	Delays    []api.Delay `json:"delays"`
 
+	Started time.Time        `json:"started"` // tells its runs apart
+	Uptime  time.Duration    `json:"uptime"`
+	Unfit   *kafkasync.Fault `json:"unfit,omitempty"` // what its machine lacks
+
 	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
 	Problem       *kafkasync.Fault  `json:"problem,omitempty"`
 	RefusedCaller *kafkasync.Fault  `json:"refused_caller,omitempty"` // see raftstate.Status

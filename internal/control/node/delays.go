@@ -29,7 +29,7 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 
 	log := n.log.With("delay", delay.String())
 	var made *delayer.Delayer
-	made, err := delayer.New(delayer.Config{
+	made, err := n.deps.NewDelayer(delayer.Config{
 		Name:       n.cfg.Name,
 		Delay:      delay,
 		Brokers:    settings.Brokers,

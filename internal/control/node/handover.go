@@ -32,12 +32,16 @@ type handoverReason struct {
 	// captured tables that are missing from the config file of node From
 	Lacks     cluster.Tables `json:"lacks"`
 	Unreached string         `json:"unreached,omitempty"` // servers that From cannot reach
+	Unfit     string         `json:"unfit,omitempty"`     // what the machine of From lacks
 	Hold      time.Duration  `json:"hold,omitempty"`      // see reachCheckInterval; 0 for the shortest
 }
 
 // logText returns the parts of a log message about the reason: this node's problem, a description
 // of a suitable successor, and the log attributes.
 func (r handoverReason) logText() (problem, successor string, attrs []any) {
+	if r.Unfit != "" {
+		return "this node cannot work", "a node that can", []any{"why", r.Unfit}
+	}
 	if r.Unreached != "" {
 		return "the database or Kafka is unreachable from this node", "a node that can connect", []any{"unreached", r.Unreached}
 	}
@@ -46,9 +50,10 @@ func (r handoverReason) logText() (problem, successor string, attrs []any) {
 }
 
 // leadershipHandover moves Raft leadership to a node that is better able to run the pipelines.
-// There are two reasons for a transfer:
+// There are three reasons for a transfer:
 //   - This node's config file omits captured tables, and another node's file omits fewer.
 //   - This node cannot reach a server; see handover_unreachable.go.
+//   - This node's machine lacks disk space or file descriptors; see handover_unfit.go.
 //
 // Leadership never moves back for the first reason. Only the leader's rules can add captured
 // tables, so the new leader's file will always omit fewer tables than the old leader's. A table
@@ -64,6 +69,7 @@ type leadershipHandover struct {
 	// why the last transfer for missing tables was not possible, as logged
 	loggedObstacle string
 	probes         connectivityProbeState
+	machine        machineChecks
 }
 
 // run checks periodically whether to transfer Raft leadership to another node, until ctx ends.
@@ -85,7 +91,7 @@ func (h *leadershipHandover) transferLeadershipIfNeeded(ctx context.Context) boo
 		h.clearTimersAndProbeResults()
 		return false
 	}
-	return h.stepDownIfTablesMissing(ctx, state) || h.stepDownIfDisconnected(ctx, state)
+	return h.stepDownIfUnfit(ctx, state) || h.stepDownIfTablesMissing(ctx, state) || h.stepDownIfDisconnected(ctx, state)
 }
 
 // stepDownIfTablesMissing transfers leadership if this node's config file omits a captured
@@ -147,7 +153,10 @@ func (h *leadershipHandover) transferToFirstEligible(
 	ctx context.Context, voters []string, why handoverReason, objectionTo func(id string) string,
 ) bool {
 	logged := &h.loggedObstacle
-	if why.Unreached != "" {
+	switch {
+	case why.Unfit != "":
+		logged = &h.machine.loggedObstacle
+	case why.Unreached != "":
 		logged = &h.probes.loggedObstacle
 	}
 	problem, successor, attrs := why.logText()
@@ -156,7 +165,7 @@ func (h *leadershipHandover) transferToFirstEligible(
 	for _, id := range voters {
 		objection := objectionTo(id)
 		if objection == "" {
-			//nolint:sloglint // one of two constant texts
+			//nolint:sloglint // one of three constant texts
 			h.log.WarnContext(ctx, problem+": transferring leadership to "+successor, append(attrs, "to", id)...)
 			err := h.transferTo(ctx, id, why)
 			if err == nil {
@@ -169,7 +178,7 @@ func (h *leadershipHandover) transferToFirstEligible(
 	}
 
 	if text := strings.Join(objections, "; "); text != *logged && ctx.Err() == nil {
-		//nolint:sloglint // one of two constant texts
+		//nolint:sloglint // one of three constant texts
 		h.log.WarnContext(ctx, problem+", and no other node can take over as leader", append(attrs, "reason", text)...)
 		*logged = text
 	}
@@ -208,14 +217,16 @@ func (h *leadershipHandover) awaitStepDown(ctx context.Context) bool {
 // recordIncomingTransfer records that the leader is about to transfer leadership to this node, and
 // why.
 func (h *leadershipHandover) recordIncomingTransfer(ctx context.Context, why handoverReason) {
-	if why.Unreached != "" {
-		hold := max(why.Hold, reachCheckInterval)
-		h.probes.takeover.Store(&takeover{time.Now().Add(hold), hold})
+	switch {
+	case why.Unfit != "":
+		h.probes.holdLeadership(why.Hold)
+		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot work", "instead_of", why.From, "why", why.Unfit)
+	case why.Unreached != "":
+		h.probes.holdLeadership(why.Hold)
 		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach the database or Kafka",
 			"instead_of", why.From, "unreached", why.Unreached)
-		return
+	default:
+		h.log.InfoContext(ctx, "this node takes over leadership from a node whose config file omits captured tables",
+			"instead_of", why.From, "lacks", why.Lacks.String())
 	}
-
-	h.log.InfoContext(ctx, "this node takes over leadership from a node whose config file omits captured tables",
-		"instead_of", why.From, "lacks", why.Lacks.String())
 }

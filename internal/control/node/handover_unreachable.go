@@ -34,7 +34,7 @@ const (
 type connectivityProbeState struct {
 	troubles map[string]trouble       // by pipeline
 	next     time.Time                // when to probe again
-	takeover atomic.Pointer[takeover] // the last one because of this node's connectivity
+	takeover atomic.Pointer[takeover] // the last one from a node that was cut off or unfit
 
 	// why no node with better connectivity could take over, as last logged
 	loggedObstacle string
@@ -52,6 +52,21 @@ type trouble struct {
 type takeover struct {
 	until time.Time
 	hold  time.Duration
+}
+
+// holdLeadership records that this node is taking over.
+func (p *connectivityProbeState) holdLeadership(hold time.Duration) {
+	hold = max(hold, reachCheckInterval)
+	p.takeover.Store(&takeover{time.Now().Add(hold), hold})
+}
+
+// holdOfSuccessor returns handoverReason.Hold, and whether this node's own hold has ended.
+func (p *connectivityProbeState) holdOfSuccessor() (hold time.Duration, mayLeave bool) {
+	last := p.takeover.Load()
+	if last == nil || time.Since(last.until) >= calmAfter {
+		return 0, true
+	}
+	return min(2*last.hold, maxHold), !time.Now().Before(last.until)
 }
 
 // stepDownIfDisconnected tries to transfer leadership if a pipeline is stalled on a server that
@@ -81,18 +96,14 @@ func (h *leadershipHandover) stepDownIfDisconnected(ctx context.Context, state r
 	}
 	h.report.RecordUnreachableServers(&mine)
 
-	why := handoverReason{From: state.ID, Unreached: human.List(missing)}
-	last := h.probes.takeover.Load()
-	if last != nil && time.Now().Before(last.until) {
+	hold, mayLeave := h.probes.holdOfSuccessor()
+	if !mayLeave {
 		return true
 	}
-	if last != nil && time.Since(last.until) < calmAfter {
-		why.Hold = min(2*last.hold, maxHold)
-	}
+	why := handoverReason{From: state.ID, Unreached: human.List(missing), Hold: hold}
 
 	voters := followerIDs(state)
-	replies := cluster.PollNodesWithTimeout[status.Reachability](ctx, status.ProbeTimeout+cluster.StatusPollTimeout, h.report.Peers,
-		voters, cluster.AskReachability, covered)
+	replies := h.pollSuccessors(ctx, voters, covered)
 	if len(h.stalledPipelines()) == 0 { // the pipelines may have recovered during the poll
 		return true
 	}
@@ -145,6 +156,7 @@ func (h *leadershipHandover) stalledPipelines() (names []string) {
 func (h *leadershipHandover) clearTimersAndProbeResults() {
 	h.nextConfigPoll = time.Time{}
 	h.loggedObstacle = ""
+	h.machine = machineChecks{}
 	h.probes.troubles = nil
 	h.probes.next = time.Time{}
 	h.probes.loggedObstacle = ""

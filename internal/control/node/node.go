@@ -106,6 +106,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Logger:         log,
 		PendingConfig:  parts.PendingConfig,
 		KafkaClusterID: parts.KafkaClusterID,
+		CheckMachine:   parts.CheckMachine,
 		RefusedProcess: func() *kafkasync.Fault { return n.web.RefusedProcess() },
 		Embedded:       cfg.Embedded,
 		Journal:        n.events,
@@ -133,7 +134,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	metrics.DroppedLogLines = parts.DroppedLogLines
 	metrics.ExpiredConsumers = n.report.ExpiredConsumers
 	metrics.Consumers = n.report.ConsumersForMetrics
-	metrics.Members = n.report.Members
+	metrics.WorkingMembers = n.report.WorkingMembers
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, web.StoreMetrics(n.report.StoresForMetrics), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))

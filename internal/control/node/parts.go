@@ -1,18 +1,21 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"net"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/control/leader"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/kafka/scan"
+	"github.com/kafkasync/kafkasync/internal/lib/machine"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -25,6 +28,7 @@ type Dependencies struct {
 	NewSource func(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (database.Source, error)
 	// OpenSink opens the sink of a pipeline.
 	OpenSink   func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
+	NewDelayer func(delayer.Config) (*delayer.Delayer, error)
 	ReachKafka func(ctx context.Context) error
 	// KafkaClusterID returns the ID of the cluster that a new client reaches. It may be nil.
 	KafkaClusterID func(context.Context) (string, error)
@@ -54,6 +58,8 @@ type Dependencies struct {
 	// set.
 	Drained func()
 
+	// CheckMachine reports a full disk, or a lack of file descriptors. It may be nil.
+	CheckMachine func() *kafkasync.Fault
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 	// DroppedLogLines counts the lines that the log has lost. It may be nil.
@@ -65,7 +71,8 @@ type Dependencies struct {
 // ProductionDependencies returns the real database, Kafka and Raft dependencies for cfg.
 func ProductionDependencies(cfg *config.Config) Dependencies {
 	deps := Dependencies{
-		NewSource: database.New,
+		NewSource:  database.New,
+		NewDelayer: delayer.New,
 		OpenSink: func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error) {
 			return openSink(ctx, cfg.Kafka, o, status)
 		},
@@ -82,6 +89,9 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 		Raft:        raftConfigOf(cfg),
 		Timing:      timingOf(cfg),
 	}
+
+	dir := deps.Raft.Dir
+	deps.CheckMachine = func() *kafkasync.Fault { return cmp.Or(machine.DiskFault(dir), machine.DescriptorFault()) }
 
 	if !cfg.Embedded {
 		deps.KafkaClusterID = func(ctx context.Context) (string, error) { return kafka.FetchClusterID(ctx, cfg.Kafka) }

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/web"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/flock"
+	"github.com/kafkasync/kafkasync/internal/lib/machine"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
@@ -40,6 +41,10 @@ func checkDataDir(dir string) kafkasync.Finding {
 			if err := syscall.Access(at, readWriteEnter); err != nil {
 				return bad("the current user cannot write to "+at, err)
 			}
+			if full := machine.DiskFault(at); full != nil {
+				return finding.Error(finding.DataDir, "data_dir "+dir+": "+full.What, full.Risk, full.Fix)
+			}
+
 			what := "data_dir " + dir + " is writable"
 			if at != filepath.Clean(dir) {
 				what = "data_dir " + dir + " does not exist yet and can be created"

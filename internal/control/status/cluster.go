@@ -97,7 +97,6 @@ func (c *Collector) ClusterStatus(ctx context.Context) (api.Status, error) {
 		}
 	}
 
-	c.members.Store(new(slices.Clone(status.Cluster.Nodes)))
 	c.addProblems(&status)
 	return status, nil
 }
@@ -201,6 +200,12 @@ func (c *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 
 	forgetCallersIfMemberIsRefused(replies)
 	committed := clusterCommitIndex(state, replies)
+
+	var unworkable map[string]*kafkasync.Fault
+	if cluster.IsLeader(state) {
+		unworkable = c.members.observe(state, replies, time.Now())
+	}
+
 	var delays []nodeDelays
 	for _, m := range state.Nodes {
 		if m.Role == "leader" && m.ID != state.Leader {
@@ -232,6 +237,9 @@ func (c *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 						"see 'kafkasync table forget --help' and 'kafkasync pipeline drop --help'",
 				})
 			}
+			if fault := cmp.Or(unworkable[m.ID], reply.Answer.Unfit); fault != nil {
+				node.LastError = api.LastErrorOf(fault)
+			}
 			if m.ID == state.ID && cluster.IsLeader(state) && node.Error == "" {
 				node.LastError = api.LastErrorOf(c.checkConfiguredNodesAreMembers(state.Nodes))
 			}
@@ -261,15 +269,6 @@ func forgetCallersIfMemberIsRefused(replies map[string]cluster.Reply[cluster.Sel
 		reply.Answer.RefusedCaller = nil
 		replies[id] = reply
 	}
-}
-
-// Members returns the nodes as of the last ClusterStatus, which the journal of events asks for
-// every few seconds. A scrape thus does not wait for a node that hangs.
-func (c *Collector) Members() []api.Node {
-	if nodes := c.members.Load(); nodes != nil {
-		return *nodes
-	}
-	return nil
 }
 
 // clusterCommitIndex returns the Raft index that a node must have applied to count as caught up.

@@ -55,6 +55,8 @@ type Config struct {
 	Embedded      bool // the node uses the embedded broker, whose topics only stores read
 	// RefusedProcess reports a store process that this node refuses. It may be nil.
 	RefusedProcess func() *kafkasync.Fault
+	// CheckMachine reports a full disk, or a lack of file descriptors. It may be nil.
+	CheckMachine func() *kafkasync.Fault
 	// Journal may be nil. The status then does not say since when its problems have lasted.
 	Journal Journal
 }
@@ -86,18 +88,19 @@ type Groups interface {
 type Collector struct {
 	Config
 
+	started   time.Time
+	members   memberWatch
 	history   *chartHistory
 	consumers *consumerMonitor
 	unreached atomic.Pointer[Reachability] // see RecordUnreachableServers
 
 	kafkaMoved atomic.Pointer[kafkasync.Fault] // see watchKafkaCluster
 	tableRates atomic.Pointer[tableRates]      // see measureTableRates
-	members    atomic.Pointer[[]api.Node]      // see Members
 }
 
 // New returns the collector of a node.
 func New(cfg Config) *Collector {
-	r := &Collector{Config: cfg}
+	r := &Collector{Config: cfg, started: time.Now()}
 	r.history = newHistory(r)
 	r.consumers = newConsumerMonitor(r)
 	return r
@@ -169,6 +172,9 @@ func (c *Collector) SelfReport() cluster.SelfReport {
 		Role:      s.Role,
 		Applied:   s.Applied,
 		Committed: s.Committed,
+		Started:   c.started,
+		Uptime:    time.Since(c.started),
+		Unfit:     c.OwnFault(),
 		Problem:   cmp.Or(c.kafkaMoved.Load(), s.TokenChange),
 		Delays:    c.Delays.Status(),
 		Lacks:     c.Pipelines.TablesMissingFromConfig(cluster.CapturedTables(s.Pipelines)),
@@ -193,6 +199,7 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 		remembered[p.Name] = p
 	}
 	c.addBackfills(&status, state)
+	removeRepairsOfGoneTables(&status, state)
 	c.addNotices(&status, state)
 
 	var published []route.PipelineTopics

@@ -8,9 +8,12 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/drop"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
+	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -58,6 +61,24 @@ func addDrops(shown *api.Pipeline, awaiting []source.Coverage, now time.Time) {
 			})
 		}
 	}
+}
+
+// removeRepairsOfGoneTables keeps scratch tables from filling the status. Each has had a repair when
+// it appeared, which would be shown for a day.
+func removeRepairsOfGoneTables(status *api.Status, state raftstate.Status) {
+	if len(status.Repairs) == 0 {
+		return
+	}
+
+	captured := map[string]map[string]bool{}
+	for _, p := range state.Pipelines {
+		captured[p.Name] = slicesx.Set(source.TablesOf(p.Covered))
+	}
+
+	status.Repairs = slices.DeleteFunc(status.Repairs, func(r api.Repair) bool { return !captured[r.Pipeline][r.Table] })
+	status.Backfills = slices.DeleteFunc(status.Backfills, func(b api.Backfill) bool {
+		return b.Why == string(backfill.GapRepair) && b.State == string(backfill.Done) && !captured[b.Pipeline][b.Table]
+	})
 }
 
 // patternFor returns the narrowest simple pattern that matches the sorted tables.

@@ -35,6 +35,7 @@ type Reachability struct {
 	Kafka     ProbeResult            `json:"kafka"`
 	Databases map[string]ProbeResult `json:"databases"` // by pipeline
 	Lacks     cluster.Tables         `json:"lacks,omitempty"`
+	Unfit     bool                   `json:"unfit,omitempty"` // see Collector.OwnFault
 }
 
 // ProbeServers tests whether this node can reach Kafka and each configured database.
@@ -43,6 +44,8 @@ func (c *Collector) ProbeServers(ctx context.Context, covered cluster.Tables) Re
 	defer cancel()
 
 	found := Reachability{Databases: map[string]ProbeResult{}, Lacks: c.Pipelines.TablesMissingFromConfig(covered)}
+	found.Unfit = c.OwnFault() != nil
+
 	var mu sync.Mutex
 	var group sync.WaitGroup
 

@@ -23,7 +23,7 @@ type Metrics struct {
 	// The next three are called only on the leader. They may be nil.
 	Consumers        func() []api.Consumer
 	ExpiredConsumers func() []api.ExpiredConsumer
-	Members          func() []api.Node
+	WorkingMembers   func() map[string]bool
 
 	isLeader        func() bool
 	pipelines       func() []pipeline.Snapshot
@@ -95,11 +95,11 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (m *Metrics) collectAsLeader(out samples) {
-	if m.Members != nil {
+	if m.WorkingMembers != nil {
 		// The label is not "node", which Kubernetes setups give to the machine.
-		for _, n := range m.Members() {
-			out.with("member", n.ID).gauge("member_reachable", boolToFloat(n.Reachable),
-				"1 if a node of the cluster answers the leader, otherwise 0. Only the leader reports it.")
+		for id, works := range m.WorkingMembers() {
+			out.with("member", id).gauge("member_reachable", boolToFloat(works),
+				"1 if a node of the cluster answers the leader and can work, otherwise 0. Only the leader reports it.")
 		}
 	}
 

@@ -82,7 +82,7 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 			{Group: "\xff", LagSeconds: new(0.0)},
 		}
 	}
-	m.Members = func() []api.Node { return []api.Node{{ID: "a", Reachable: true}, {ID: "b"}} }
+	m.WorkingMembers = func() map[string]bool { return map[string]bool{"a": true, "b": false} }
 	m.ObserveRaftCommit(250 * time.Millisecond)
 	m.ObserveRaftCommit(500 * time.Millisecond)
 

@@ -100,7 +100,7 @@ func startFilledServer(t *testing.T, cfg web.Config) string {
 		filled[[]pipeline.Snapshot], filled[map[string]api.PipelineMetrics], filled[[]api.DelayMetrics])
 	metrics.Consumers = filled[[]api.Consumer]
 	metrics.ExpiredConsumers = filled[[]api.ExpiredConsumer]
-	metrics.Members = filled[[]api.Node]
+	metrics.WorkingMembers = func() map[string]bool { return map[string]bool{"a": true} }
 
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, web.StoreMetrics(filled[[]api.Store]))
