@@ -61,7 +61,7 @@ type Config struct {
 	Clock  *Clock
 	Logger *slog.Logger
 
-	open func(partitions int) (groupClient, error) // joinConsumerGroup, except in tests
+	open func(partitions int) (GroupClient, error) // joinConsumerGroup, except in tests
 }
 
 // Delayer resends the messages that have one particular delay.
@@ -102,6 +102,12 @@ func New(cfg Config) (*Delayer, error) {
 	}, nil
 }
 
+// NewOn is New with a broker other than Kafka, for the tests of this module.
+func NewOn(cfg Config, join func(partitions int) (GroupClient, error)) (*Delayer, error) {
+	cfg.open = join
+	return New(cfg)
+}
+
 // ConsumerGroupName returns the name of the consumer group for a delay.
 func ConsumerGroupName(name string, delay time.Duration) string {
 	return fmt.Sprintf("%s-delayer-%d", name, delay.Milliseconds())
@@ -115,7 +121,7 @@ func (d *Delayer) Status() *Status { return d.status }
 // commits the offsets of completed messages. Only one Run may be active at a time.
 func (d *Delayer) Run(ctx context.Context) error {
 	for {
-		if err := d.run(ctx); !errors.Is(err, group.ErrTooManyPartitions) {
+		if err := d.run(ctx); !errors.Is(err, group.ErrTooManyPartitions) && !errors.Is(err, errManyTopicsGone) {
 			return err
 		}
 	}

@@ -11,7 +11,7 @@ import (
 // them.
 func Fetched(cfg *Config, tell func(statistics string)) {
 	made := *cfg
-	cfg.open = func(partitions int) (groupClient, error) {
+	cfg.open = func(partitions int) (GroupClient, error) {
 		joined, err := made.joinConsumerGroup(partitions)
 		if err != nil {
 			return nil, err

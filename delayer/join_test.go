@@ -24,7 +24,7 @@ func TestConsumerSettings_LengthenButNeverShortenSession(t *testing.T) {
 
 // outsider is a member that does not get into its group until it is admitted.
 type outsider struct {
-	groupClient
+	GroupClient
 
 	refusal  any // an error event, which is reported once, if it is set
 	admitted *atomic.Bool
@@ -49,11 +49,11 @@ func (o *outsider) Poll(limit time.Duration) (any, error) {
 
 	if topics := o.topics; topics != nil && o.admitted.Load() {
 		o.topics = nil
-		if err := o.groupClient.Subscribe(topics); err != nil {
+		if err := o.GroupClient.Subscribe(topics); err != nil {
 			return nil, err
 		}
 	}
-	return o.groupClient.Poll(limit)
+	return o.GroupClient.Poll(limit)
 }
 
 func TestStatus_ShowsErrorUntilMemberHasJoined(t *testing.T) {
@@ -84,8 +84,8 @@ func TestStatus_ShowsErrorUntilMemberHasJoined(t *testing.T) {
 				w.topic("products", 1, delay)
 				var admitted atomic.Bool
 				n := w.node(nil)
-				n.wrap = func(member groupClient) groupClient {
-					return &outsider{groupClient: member, refusal: c.refusal, admitted: &admitted}
+				n.wrap = func(member GroupClient) GroupClient {
+					return &outsider{GroupClient: member, refusal: c.refusal, admitted: &admitted}
 				}
 				r := n.run(delay)
 

@@ -27,7 +27,7 @@ func SessionTimeout(properties map[string]string) time.Duration {
 }
 
 // joinConsumerGroup joins the consumer group, with buffers sized for about this many partitions.
-func (c Config) joinConsumerGroup(partitions int) (groupClient, error) {
+func (c Config) joinConsumerGroup(partitions int) (GroupClient, error) {
 	admin, err := rdkafka.NewAdmin("kafkasync-delayer", c.Brokers, c.Properties, c.Token)
 	if err != nil {
 		return nil, c.badSettingsFault(err)

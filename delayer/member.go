@@ -28,8 +28,8 @@ const (
 	revokeGrace = 5 * time.Second
 )
 
-// groupClient is the client of a consumer group.
-type groupClient interface {
+// GroupClient is the client of a consumer group. It is exported for NewOn.
+type GroupClient interface {
 	group.Client
 	SetFetchMode(mode group.FetchMode)
 }
@@ -42,13 +42,14 @@ type groupMember struct {
 	clock   *Clock
 	log     *slog.Logger
 	status  *Status
-	group   groupClient
+	group   GroupClient
 	files   rdkafka.CredentialFiles // certificate files as of the clients' creation
 	decoder *decoder
 
 	*group.Assignment[*partition]
 
-	pairs map[string]*kafkasync.Pair // by topic
+	pairs      map[string]*kafkasync.Pair // by topic
+	goneTopics int                        // that have left pairs in this session
 	// order holds the assigned partitions, in the order in which sendDueMessages visits them.
 	order       []*partition
 	outOfRange  map[rdkafka.PartitionKey]bool // see Delayer

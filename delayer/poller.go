@@ -18,7 +18,7 @@ const pollInterval = 2 * time.Second
 // the backlog, including that of partitions owned by other nodes.
 type offsetPoller struct {
 	cfg     Config
-	offsets groupClient
+	offsets GroupClient
 	files   rdkafka.CredentialFiles // certificate files as of the clients' creation
 	status  *Status
 	results chan<- offsetPoll

@@ -2,11 +2,13 @@ package delayer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
@@ -15,7 +17,9 @@ import (
 // channel changed is closed when the configured topics or delays change.
 func (m *groupMember) subscribe() (changed <-chan struct{}, err error) {
 	pairs, changed := m.cfg.Pairs()
-	m.pairs = topicsWithDelay(pairs, m.cfg.Delay)
+	if err := m.replacePairs(topicsWithDelay(pairs, m.cfg.Delay)); err != nil {
+		return nil, err
+	}
 	if err := group.CheckPartitionGrowth(m.group, countPartitions(m.pairs)); err != nil {
 		return nil, err
 	}
@@ -28,6 +32,30 @@ func (m *groupMember) subscribe() (changed <-chan struct{}, err error) {
 		return nil, fmt.Errorf("subscribing to %d topics: %w", len(topics), m.cfg.explainKafkaError(err))
 	}
 	return changed, nil
+}
+
+// errManyTopicsGone asks for new Kafka clients, which is the only way to free what they keep for
+// each topic that they have used.
+var errManyTopicsGone = errors.New("most topics of the session are gone")
+
+// replacePairs forgets the topics that are no longer registered.
+func (m *groupMember) replacePairs(pairs map[string]*kafkasync.Pair) error {
+	const minTopicsPerSession = 1000
+
+	for topic := range m.pairs {
+		if pairs[topic] == nil {
+			m.goneTopics++
+		}
+	}
+	m.pairs = pairs
+
+	maps.DeleteFunc(m.Last, func(p rdkafka.PartitionKey, _ rdkafka.Position) bool { return pairs[p.Topic] == nil })
+	maps.DeleteFunc(m.outOfRange, func(p rdkafka.PartitionKey, _ bool) bool { return pairs[p.Topic] == nil })
+
+	if m.goneTopics >= max(minTopicsPerSession, len(pairs)) {
+		return errManyTopicsGone
+	}
+	return nil
 }
 
 // reportKafkaError shows a Kafka error in the status. It returns an error only if the credential

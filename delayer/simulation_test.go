@@ -121,7 +121,7 @@ type node struct {
 	clock *Clock
 	sized []int // the number of partitions that each membership was opened for
 	seats []*grouptest.Member
-	wrap  func(groupClient) groupClient // may be nil
+	wrap  func(GroupClient) GroupClient // may be nil
 }
 
 // node starts a process that reads its time from now; nil means an accurate clock.
@@ -143,7 +143,7 @@ func (n *node) make(delay time.Duration) *Delayer {
 		Name: "kafkasync", Delay: delay, Pairs: n.w.known, Clock: n.clock,
 		Logger:   slog.New(slog.NewTextHandler(n.w.logs, nil)),
 		OpenSink: func(context.Context) (sink.Sink, error) { return n.sink() },
-		open:     func(partitions int) (groupClient, error) { return n.open(delay, partitions) },
+		open:     func(partitions int) (GroupClient, error) { return n.open(delay, partitions) },
 	})
 	if err != nil {
 		n.w.t.Fatal(err)
@@ -158,7 +158,7 @@ func (n *node) sink() (sink.Sink, error) {
 	return &memSink{m: n.w.memory, process: &n.process, clock: n.clock}, nil
 }
 
-func (n *node) open(delay time.Duration, partitions int) (groupClient, error) {
+func (n *node) open(delay time.Duration, partitions int) (GroupClient, error) {
 	if err := n.pass("Open"); err != nil {
 		return nil, err
 	}

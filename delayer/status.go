@@ -169,6 +169,7 @@ func (s *Status) setPollResult(found map[string]Counts, leaderless error) {
 		_, ok := found[topic]
 		return !ok
 	})
+	maps.DeleteFunc(s.unreadable, func(p rdkafka.PartitionKey, _ time.Time) bool { return s.topics[p.Topic] == nil })
 }
 
 // undecodableLogInterval is the minimum interval between logs of a partition's undecodable records.

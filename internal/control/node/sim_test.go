@@ -42,6 +42,7 @@ type simCluster struct {
 	db      *simDatabase
 	kafka   *simKafka
 	hosts   map[string]*simHost      // by node, since its last start
+	nodes   map[string]*node.Node    // likewise
 	paths   map[string]*databasePath // by node; a node without one has a perfect path
 	config  string
 	token   string // of the config file, and of the operator's requests
@@ -75,6 +76,7 @@ func newSimCluster(t *testing.T, keys string) *simCluster {
 		token: simToken,
 	}
 	s.hosts = map[string]*simHost{}
+	s.nodes = map[string]*node.Node{}
 	s.config = `
 kafka: {brokers: ["kafka:9092"]}
 http: {token: ` + simToken + `}
@@ -117,6 +119,8 @@ func (s *simCluster) start(ids ...string) {
 		if err != nil {
 			s.t.Fatal(err)
 		}
+
+		s.nodes[id] = n
 
 		ctx, cancel := context.WithCancel(s.t.Context())
 		ended := make(chan error, 1)

@@ -352,7 +352,7 @@ func TestBackfill_RunsAgainIfMoreChangesAreMissedWhileItIsRunning(t *testing.T) 
 
 func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const tables, uncovered, kept = 50, 1100, 1000
+		const tables, uncovered = 50, 10
 		w := newSimulation(0)
 		w.view.Covered = nil
 		for i := range tables {
@@ -380,7 +380,7 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 
 		defer w.run(t, nil)()
 		w.waitFor(t, 5*time.Minute, "the others are forgotten", func() bool {
-			return len(w.view.Backfills) <= kept+tables+20
+			return len(w.view.Backfills) <= tables+20
 		})
 		advance(time.Minute)
 
@@ -394,8 +394,8 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 				t.Errorf("got no record of table %d, want one", i)
 			}
 		}
-		if len(left) != kept+tables {
-			t.Errorf("got the records of %d tables, want %d", len(left), kept+tables)
+		if len(left) != tables {
+			t.Errorf("got the records of %d tables, want %d", len(left), tables)
 		}
 	})
 }

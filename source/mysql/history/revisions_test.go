@@ -135,8 +135,8 @@ func TestTables_ForgetsHistoryThatNoStreamRereads(t *testing.T) {
 	f.renameColumn("a", "c2")
 	f.crash()
 
-	if got := f.tables.definitions.History; len(got) != 2 || got[0].ID != "" {
-		t.Errorf("got %+v, want the mark of the history's start, and the last revision", got)
+	if got := f.tables.definitions.History; got[0].ID != "" || got[1].ID != "a" {
+		t.Errorf("got %+v, want the mark of the history's start, and then the last change", got)
 	}
 	f.wantColumn("a", reread, "c1")
 	f.wantColumn("b", reread, "c1")

@@ -288,11 +288,14 @@ func (m *Meter) KeepSaved(ctx context.Context) {
 		}
 
 		// Without stores, one last write removes the entries of those that were dropped.
-		if saved := m.raft.Staleness(); len(all) == 0 && (saved == "" || saved == "{}" || len(m.stores.Raft.Stores()) > 0) {
+		if len(all) == 0 && (m.raft.Staleness() == "" || len(m.stores.Raft.Stores()) > 0) {
 			continue
 		}
 
 		encoded, err := json.Marshal(all)
+		if len(all) == 0 {
+			encoded = nil
+		}
 		if err == nil {
 			err = m.raft.SaveStaleness(ctx, string(encoded))
 		}
