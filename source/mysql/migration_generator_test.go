@@ -116,6 +116,12 @@ func (d *drawnTable) alter(kinds []func() []ddlClause) string {
 		return c.sql + draw(d.random, "", " FIRST", " COLUMN_FORMAT DEFAULT FIRST", " AFTER "+other, " AFTER "+other, " AFTER "+other)
 	})
 
+	// MySQL 9.7.4 can corrupt a table whose clustered index is dropped and added again without a
+	// rebuild. A later SELECT then crashes the server, with an assertion in buf0buf.cc.
+	if slices.Contains(texts, "DROP INDEX main") && slices.Contains(texts, "ADD UNIQUE main (id)") {
+		texts = append(texts, "FORCE")
+	}
+
 	return "ALTER TABLE " + d.name + " " + strings.Join(texts, ", ")
 }
 
