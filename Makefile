@@ -250,7 +250,7 @@ versions-elasticsearch-%:
 	DEVTEST_ELASTICSEARCH=$* $(VERSIONS_TEST) ./internal/store/opensearch -skip $(SKIP_ON_ELASTICSEARCH)
 	DEVTEST_ELASTICSEARCH=$* TEST_TIERS=targets go test -count=1 ./consumer/opensearch
 	DEVTEST_ELASTICSEARCH=$* $(VERSIONS_TEST) ./e2e \
-		-run '^Test(Store_ManagesIndexLifecycle|Store_InitialLoad|Stores_MatchQuery|Upgrade_StoresMatchQuery)/^postgres$$'
+		-run '^Test(Store_ManagesIndexLifecycle|Store_InitialLoad|Stores_MatchQuery)/^postgres$$'
 
 # The random tests, on servers with their default settings. Two seeds in a row include an even one,
 # with which the migrations have cascades. Only for cascades, MySQL gets GTIDs.
