@@ -230,8 +230,6 @@ func TestStream_DoesNotTimeOutWhileServerAnswersQueries(t *testing.T) {
 	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		proxy := newProxy(t, server.Addr())
-		// The connections are those of PrepareFirstStart, Open and the dump, in that order.
-		proxy.slow.Store(3)
 		cfg := db.config()
 		// So that each attempt is one connection.
 		cfg.URL = "mysql://root@" + proxy.addr() + "/?tls=disabled"
@@ -240,6 +238,7 @@ func TestStream_DoesNotTimeOutWhileServerAnswersQueries(t *testing.T) {
 		db.run(t, "INSERT INTO t VALUES (1)")
 		p.wantLines(t, "t c id=1")
 
+		proxy.slow.Store(proxy.dump.Load())
 		close(proxy.since)
 		db.run(t, "INSERT INTO t VALUES (2)")
 		// Longer than the timeout for an unreachable server.
@@ -457,6 +456,7 @@ type proxy struct {
 	since chan struct{} // closed when the slow connection falls silent
 	until chan struct{}
 
+	dump            atomic.Int32 // the number of the connection that has last asked for the binlog
 	dropDumpRequest atomic.Bool
 }
 
@@ -485,8 +485,8 @@ func newProxy(t *testing.T, to ...string) *proxy {
 				return
 			}
 			t.Cleanup(func() { _ = server.Close() })
-			go w.pass(0, from, server)
-			go w.pass(i+1, server, from)
+			go w.passRequests(int32(i+1), from, server)
+			go w.passReplies(int32(i+1), server, from)
 		}
 	}()
 	return w
@@ -496,32 +496,48 @@ func (p *proxy) addr() string { return p.listener.Addr().String() }
 
 func (p *proxy) cut() { close(p.dead) }
 
-// pass copies data until the proxy is cut, and drops it from then on.
-func (p *proxy) pass(number int, from, to net.Conn) {
-	buf := make([]byte, 64<<10)
-	for {
-		n, err := from.Read(buf)
-		if number == int(p.slow.Load()) {
+func (p *proxy) passRequests(number int32, client, server net.Conn) {
+	const dump, dumpGTID = 0x12, 0x1e // commands, which follow the sequence number 0
+
+	p.pass(client, server, func(data []byte) bool {
+		if len(data) > 4 && data[3] == 0 && (data[4] == dump || data[4] == dumpGTID) {
+			p.dump.Store(number)
+			return !p.dropDumpRequest.Load()
+		}
+		return true
+	})
+}
+
+func (p *proxy) passReplies(number int32, server, client net.Conn) {
+	p.pass(server, client, func([]byte) bool {
+		if number == p.slow.Load() {
 			select {
 			case <-p.since:
 				<-p.until
 			default:
 			}
 		}
+		return true
+	})
+}
+
+// pass copies the data that admit accepts until the proxy is cut, and drops it from then on.
+func (p *proxy) pass(from, to net.Conn, admit func([]byte) bool) {
+	buf := make([]byte, 64<<10)
+	for {
+		n, err := from.Read(buf)
+		admitted := admit(buf[:n])
 		if err != nil {
 			_ = to.Close()
 			return
 		}
 
-		const dump, dumpGTID = 0x12, 0x1e // commands, which follow the sequence number 0
-		if p.dropDumpRequest.Load() && number == 0 && n > 4 && buf[3] == 0 && (buf[4] == dump || buf[4] == dumpGTID) {
-			continue
-		}
-
 		select {
 		case <-p.dead:
 		default:
-			_, _ = to.Write(buf[:n])
+			if admitted {
+				_, _ = to.Write(buf[:n])
+			}
 		}
 	}
 }
