@@ -6,6 +6,9 @@ func hasNotices(value string) tableTest {
 	return func(m *tableModel) bool { return m.rule.notices == value }
 }
 
+// Under notices: off, a partition that was seen to leave is forgotten, and returns as a new one.
+func repairsDepartures(m *tableModel) bool { return m.rule.notices != "off" }
+
 // partitionKinds add, remove and replace partitions.
 func partitionKinds() []migrationKind {
 	postgres := when(isPartitioned, onPostgres)
@@ -62,7 +65,7 @@ func partitionKinds() []migrationKind {
 		},
 		{
 			name:   "change a partition while it is detached",
-			fits:   postgres,
+			fits:   when(isPartitioned, onPostgres, repairsDepartures),
 			resend: needed,
 			statements: func(m *tableModel) []string {
 				partition := m.partition(m.parts[0])
