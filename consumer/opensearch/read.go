@@ -82,6 +82,26 @@ func (ix *Index[K, Row]) Stale(ctx context.Context, version int64) (ids []K, _ e
 
 // Scan is for consumer.Verify. It passes the sources of all documents to visit, a page at a time.
 func (ix *Index[K, Row]) Scan(ctx context.Context, visit func(map[K]json.RawMessage) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+
+	// The engine fetches the next page while visit loads the rows of this one.
+	pages := make(chan map[K]json.RawMessage)
+	var listErr error
+	go func() {
+		defer close(pages)
+		listErr = ix.listSources(ctx, pages)
+	}()
+
+	for sources := range pages {
+		if err := visit(sources); err != nil {
+			return err
+		}
+	}
+	return listErr
+}
+
+func (ix *Index[K, Row]) listSources(ctx context.Context, pages chan<- map[K]json.RawMessage) error {
 	for page, err := range ix.list(ctx, engine.Listing{Below: math.MaxInt64, WithSource: true}) {
 		if err != nil {
 			return err
@@ -94,8 +114,11 @@ func (ix *Index[K, Row]) Scan(ctx context.Context, visit func(map[K]json.RawMess
 			}
 			sources[doc.id] = doc.source
 		}
-		if err := visit(sources); err != nil {
-			return err
+
+		select {
+		case pages <- sources:
+		case <-ctx.Done():
+			return ctx.Err()
 		}
 	}
 	return nil
