@@ -166,10 +166,26 @@ func (c *tableCopy) handler(table string, session sqlSession) consumer.Handler {
 	}
 }
 
-// startCopying runs a consumer until the test ends. copies are keyed by the header table.
+// copyingConsumer is a running consumer. stop waits until it has ended.
+type copyingConsumer struct {
+	*consumer.Consumer
+
+	stop func()
+}
+
+// wrappedHandler lets the library see that a handler consists of Syncs.
+type wrappedHandler struct {
+	consumer.HandlerFunc
+
+	inner consumer.Handler
+}
+
+func (h wrappedHandler) Unwrap() consumer.Handler { return h.inner }
+
+// startCopying runs a consumer, at most until the test ends. copies are keyed by the header table.
 func startCopying(
 	t *testing.T, cfg consumer.Config, session sqlSession, copies map[string]*tableCopy,
-) *consumer.Consumer {
+) copyingConsumer {
 	tables := consumer.Tables{}
 	for table, c := range copies {
 		tables[table] = c.handler(table, session)
@@ -202,13 +218,17 @@ func startCopying(
 	c, err := consumer.New(cfg)
 	must(t, err)
 
+	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error)
-	go func() { ended <- c.Run(t.Context(), consumer.HandlerFunc(handle)) }()
+	go func() { ended <- c.Run(ctx, wrappedHandler{handle, tables}) }()
 
-	t.Cleanup(func() {
+	stop := sync.OnceFunc(func() {
+		cancel()
 		if err := <-ended; !errors.Is(err, context.Canceled) {
-			t.Errorf("the consumer: got %v, want it to run until the test ends", err)
+			t.Errorf("the consumer: got %v, want it to run until it is stopped", err)
 		}
 	})
-	return c
+	t.Cleanup(stop)
+
+	return copyingConsumer{c, stop}
 }

@@ -91,6 +91,26 @@ func TestMigrations_ConsumerEqualsItsTablesAfterCrashesOfPostgres(t *testing.T) 
 	}
 }
 
+func TestMigrations_ConsumerEqualsItsTablesAfterIncidents(t *testing.T) {
+	tier.Set(t, tier.Migrations)
+	t.Parallel()
+
+	broker := startRestorableKafka(t)
+	w := startRandomMigrations(t, migrationSetup{
+		db:          newMigratedDB(t, "postgres", false),
+		brokers:     broker.kafka.Brokers(),
+		binary:      alwaysHurriedBuild,
+		seed:        tier.Seed(t),
+		kinds:       slices.Concat(harmlessKinds(), reshapingKinds()),
+		hasWildcard: new(true),
+	})
+
+	w.runRound(harmlessKinds(), noOutage)
+	for _, incident := range shuffled(w, []migrationOutage{lateConsumer(), powerFailureOf(broker), oversizedKey()}) {
+		w.runRound(harmlessKinds(), incident)
+	}
+}
+
 // If a failover or a kill follows harmless ALTERs, the checkpoint can be older than the stored
 // definitions. The rows in between then need the replaced ones.
 func TestMigrations_CrashResendsNothingIfBinlogLacksColumnNames(t *testing.T) {

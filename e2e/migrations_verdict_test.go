@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -83,7 +84,7 @@ func (f *migrationFixture) resendProblem(table *migratedTable, status *migration
 	switch {
 	case want == needed && got == 0:
 		return "got no resend, want one"
-	case want == needless && got > 0:
+	case want == needless && got > 0 && !f.resendsAll:
 		return fmt.Sprintf("got %d needless resends, want none; the repairs' causes are %q",
 			got, status.causes(f.qualified(table)))
 	}
@@ -106,9 +107,14 @@ func (m *migratedTable) resentRowsProblem() (problem string) {
 	}
 
 	isOfNewPartition := func(key string) bool {
-		return slices.ContainsFunc(m.parts, func(part int) bool {
-			return !slices.Contains(m.partsBefore, part) && strings.HasSuffix(key, fmt.Sprintf(",%d]", part))
-		})
+		values := strings.Split(strings.Trim(key, "[]"), ",")
+		column := slices.Index(m.key, "part")
+		if column < 0 || column >= len(values) {
+			return false
+		}
+
+		part, err := strconv.Atoi(values[column])
+		return err == nil && slices.Contains(m.parts, part) && !slices.Contains(m.partsBefore, part)
 	}
 
 	if needless := slices.DeleteFunc(m.copy.resentKeys(), isOfNewPartition); len(needless) > 0 {

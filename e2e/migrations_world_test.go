@@ -20,12 +20,13 @@ const settleLimit = 3 * time.Minute
 
 // migrationSetup describes a migrationFixture.
 type migrationSetup struct {
-	db     *migratedDB
-	binary buildVariant
-	seed   uint64
-	kinds  []migrationKind // each gets a table that it fits
-	rules  []ruleOptions
-	given  []*migratedTable // further tables, which exist already
+	db      *migratedDB
+	binary  buildVariant
+	seed    uint64
+	kinds   []migrationKind // each gets a table that it fits
+	rules   []ruleOptions
+	given   []*migratedTable // further tables, which exist already
+	brokers string           // "" for the shared broker
 
 	followsCascades bool
 	hasWildcard     *bool // nil lets the seed decide
@@ -44,11 +45,14 @@ type migrationFixture struct {
 	cluster *testCluster
 	round   int
 
+	// resendsAll is set in a round whose outage needs a resend of every table.
+	resendsAll bool
+
 	tables, markers []*migratedTable
 
 	migrator, writer sqlSession
 	consumerConfig   consumer.Config
-	consumer         *consumer.Consumer
+	consumer         copyingConsumer
 }
 
 // newMigrationFixture creates the tables and the config files. It starts nothing.
@@ -71,10 +75,13 @@ func newMigrationFixture(t *testing.T, setup migrationSetup) *migrationFixture {
 		w.markers = append(w.markers, w.createTable(name, migrationKind{fits: when(isPartitioned)}))
 	}
 
-	brokers := devtest.Kafka(t).Brokers()
+	if w.brokers == "" {
+		w.brokers = devtest.Kafka(t).Brokers()
+	}
+
 	topic := devtest.Topic(t)
-	w.consumerConfig = consumer.Config{Brokers: []string{brokers}, Topics: []string{topic}, Name: topic}
-	w.cluster = newTestCluster(t, setup.binary, kafkaSection(brokers, 2), w.pipeline(topic))
+	w.consumerConfig = consumer.Config{Brokers: []string{w.brokers}, Topics: []string{topic}, Name: topic}
+	w.cluster = newTestCluster(t, setup.binary, kafkaSection(w.brokers, 2), w.pipeline(topic))
 	return w
 }
 
@@ -142,12 +149,7 @@ func (f *migrationFixture) start() {
 	f.cluster.leader(f.t)
 	f.awaitRepairs()
 
-	copies := map[string]*tableCopy{}
-	for _, table := range f.allTables() {
-		copies[f.qualified(table)] = table.copy
-	}
-	f.consumer = startCopying(f.t, f.consumerConfig, f.db.connect(), copies)
-
+	f.startConsumer()
 	for _, table := range f.allTables() {
 		f.awaitResend(table, 0)
 	}
@@ -157,7 +159,16 @@ func (f *migrationFixture) start() {
 	f.beginCounting()
 }
 
+func (f *migrationFixture) startConsumer() {
+	copies := map[string]*tableCopy{}
+	for _, table := range f.allTables() {
+		copies[f.qualified(table)] = table.copy
+	}
+	f.consumer = startCopying(f.t, f.consumerConfig, f.db.connect(), copies)
+}
+
 func (f *migrationFixture) beginCounting() {
+	f.resendsAll = false
 	for _, table := range f.tables {
 		table.resendsBefore = table.copy.resends()
 		table.partsBefore = slices.Clone(table.parts)
@@ -172,6 +183,12 @@ func (f *migrationFixture) beginCounting() {
 // after the round.
 func (f *migrationFixture) settle() {
 	f.cluster.leader(f.t)
+
+	if f.resendsAll {
+		for _, table := range f.tables {
+			f.awaitResend(table, table.resendsBefore)
+		}
+	}
 
 	for _, marker := range f.markers[:2] {
 		before := marker.copy.resends()

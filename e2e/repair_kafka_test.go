@@ -5,8 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os"
-	"path/filepath"
 	"sync"
 	"testing"
 	"time"
@@ -16,7 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
@@ -64,12 +61,10 @@ func (m *memoryIndex) stale(_ context.Context, version int64) (ids []int64, err 
 	return ids, nil
 }
 
-// lossyKafka is a broker whose data can be restored from an earlier snapshot, with a table and a
-// consumer's copy of it.
+// lossyKafka is a restorableKafka with a table and a consumer's copy of it.
 type lossyKafka struct {
-	kafka   *devstack.Kafka
-	dir     string // of the server
-	copies  string
+	*restorableKafka
+
 	topic   string
 	url     string
 	sandbox *sandbox
@@ -82,20 +77,12 @@ func TestAutoRepair_ResendsRowsAfterKafkaLosesMessages(t *testing.T) {
 	t.Parallel()
 
 	url := devtest.Database(t)
-	devtest.InstallComponents(t, devstack.ComponentKafka)
 	f := &lossyKafka{
-		dir:    t.TempDir(),
-		copies: t.TempDir(),
-		topic:  devtest.Topic(t),
-		url:    url,
-		store:  memoryIndex{rows: map[int64]memoryRow{}},
+		restorableKafka: startRestorableKafka(t),
+		topic:           devtest.Topic(t),
+		url:             url,
+		store:           memoryIndex{rows: map[int64]memoryRow{}},
 	}
-
-	var err error
-	if f.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{Dir: f.dir}); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { noError(t, f.kafka.Close()) })
 	f.restart(t, func() { f.snapshot(t, "empty") })
 
 	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text)",
@@ -222,37 +209,6 @@ func (k *lossyKafka) load(ctx context.Context, ids []int64) (map[int64]string, e
 		return nil
 	})
 	return found, err
-}
-
-// restart stops the broker, calls between, and starts the broker.
-func (k *lossyKafka) restart(t *testing.T, between func()) {
-	t.Helper()
-	if err := k.kafka.Stop(); err != nil {
-		t.Fatal(err)
-	}
-	between()
-	if err := k.kafka.Start(t.Context()); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// snapshot copies the broker's data directory, for restore.
-func (k *lossyKafka) snapshot(t *testing.T, name string) {
-	t.Helper()
-	if err := os.CopyFS(filepath.Join(k.copies, name), os.DirFS(filepath.Join(k.dir, "data"))); err != nil {
-		t.Fatal(err)
-	}
-}
-
-func (k *lossyKafka) restore(t *testing.T, name string) {
-	t.Helper()
-	data := filepath.Join(k.dir, "data")
-	if err := os.RemoveAll(data); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.CopyFS(data, os.DirFS(filepath.Join(k.copies, name))); err != nil {
-		t.Fatal(err)
-	}
 }
 
 func deleteTopic(t testing.TB, brokers, name string) {
