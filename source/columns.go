@@ -10,7 +10,26 @@ import (
 )
 
 // Definition holds a table's columns, and its primary key in key order.
-type Definition struct{ Columns, PrimaryKey []string }
+type Definition struct {
+	Columns, PrimaryKey []string
+	// IdentityIndex holds the columns of a Postgres table's replica identity index, in index order.
+	IdentityIndex []string
+}
+
+// DefaultKey returns the columns that the rules take for a table's primary key. Without a primary
+// key, these are the columns of the replica identity index, unless the rule needs none. A rule with
+// its own key has that key as its payload and as the id of documents, whatever the index is.
+func DefaultKey(rules MessageRules, table string, primaryKey, identityIndex []string) []string {
+	if len(primaryKey) > 0 || len(identityIndex) == 0 || !NeedsDefaultKey(rules, table) {
+		return primaryKey
+	}
+	return identityIndex
+}
+
+// NeedsDefaultKey reports whether a table has messages, and a rule that names no key for them.
+func NeedsDefaultKey(rules MessageRules, table string) bool {
+	return len(rules.Key(table, nil)) == 0 && !rules.IsUnpublishedTable(table)
+}
 
 // ChooseColumnsToDecode returns the columns to decode for a table, and the primary key of its rows.
 // It applies the config file's table rules to logDefinition, which is the table as the WAL or

@@ -18,6 +18,8 @@ type Description struct {
 	// CHAR(n). Trim such a value before comparing it with another column: the CHAR(4) value 'ab  '
 	// matches the VARCHAR value 'ab'.
 	Padded []string
+	// AdvisedKey is the key that a table without one has once the advice of the status is followed.
+	AdvisedKey []string
 }
 
 // TextFormat identifies the text format of a column's values. In two columns with the same

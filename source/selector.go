@@ -37,6 +37,9 @@ type TableRules interface {
 	HasRules() bool
 	// AnyRuleMatches reports whether any rule matches the table, including a skip rule.
 	AnyRuleMatches(table string) bool
+	// IsCapturedOnlyByWildcard reports whether nothing but a rule with a wildcard asks for a table:
+	// no rule names it, and it is no store's table.
+	IsCapturedOnlyByWildcard(table string) bool
 	// MissingNamedTables returns the tables that a rule captures by their full name, but that are
 	// missing from the given list.
 	MissingNamedTables(tables []string) []string

@@ -34,7 +34,8 @@ and calls the embedding provider.
 
 In a terminal, errors, warnings and hints come first, each with its fix, and the passed
 checks are summarized. With --all, or if the output is piped, every check is listed, and
-warnings and errors come last.
+warnings and errors come last. Tables with the same problem share one finding, which lists
+them all with --all. With --json, each table has its own.
 
 For /etc/kafkasync/kafkasync.yaml, the command also reads /etc/kafkasync/environment, and
 checks that the systemd units have the files and variables that the config file needs.
@@ -70,6 +71,9 @@ If the config file lists several nodes, --node selects the node for this machine
 				return fmt.Errorf("the check was interrupted: %w", context.Cause(cmd.Context()))
 			}
 
+			if !asJSON {
+				findings = setup.MergeByCause(findings, !all)
+			}
 			if !asJSON && !all && isTerminal(cmd.OutOrStdout()) {
 				return writeFindingsSummary(cmd.OutOrStdout(), findings)
 			}
@@ -80,7 +84,7 @@ If the config file lists several nodes, --node selects the node for this machine
 	addConfigFlagWithDefaultPaths(cmd, &file)
 	addNodeFlag(cmd, &nodeID)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
-	cmd.Flags().BoolVar(&all, "all", false, "list the passed checks in a terminal too")
+	cmd.Flags().BoolVar(&all, "all", false, "list the passed checks in a terminal too, and all tables of each finding")
 	return cmd
 }
 

@@ -127,7 +127,7 @@ func writeInitResult(w io.Writer, r *setup.Result) error {
 	text.WriteString(r.Summary)
 	if len(r.Problems) > 0 {
 		text.WriteString("\n" + r.Heading + "\n\n")
-		appendFindings(&text, r.Problems)
+		appendFindings(&text, setup.MergeByCause(r.Problems, true))
 	}
 	_, err := io.WriteString(w, text.String()+"\n"+r.Next)
 	return err

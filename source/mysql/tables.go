@@ -357,6 +357,9 @@ func (t *tableCache) selectColumns(info *rows.TableInfo, name string, currentDef
 	wanted, primary, err := source.ChooseColumnsToDecode(t.selector, name, logged, currentDefinition)
 	if err != nil {
 		hasKey := len(t.selector.Key(name, logged.PrimaryKey)) > 0
+		if keyless := capture.MissingKeyFault(t.selector, name, logged); keyless != nil {
+			err = keyless
+		}
 		return nil, nil, &capture.UnpublishableError{Err: fmt.Errorf("choosing the columns of %s: %w", name, err), FixableInConfig: hasKey}
 	}
 

@@ -29,7 +29,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 
 	described := map[string]source.Description{}
 	for _, t := range found {
-		if described[t.Name], err = t.Describe(ctx, conn); err != nil {
+		if described[t.Name], err = t.Describe(ctx, conn, s.selector); err != nil {
 			return nil, err
 		}
 	}

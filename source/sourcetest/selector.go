@@ -55,6 +55,9 @@ func (Columns) HasRules() bool { return true }
 // AnyRuleMatches implements source.Selector.
 func (Columns) AnyRuleMatches(string) bool { return false }
 
+// IsCapturedOnlyByWildcard implements source.Selector.
+func (Columns) IsCapturedOnlyByWildcard(string) bool { return false }
+
 // MissingNamedTables implements source.Selector.
 func (Columns) MissingNamedTables([]string) []string { return nil }
 

@@ -25,7 +25,7 @@ import (
 func gapsOf(from, to, cause string) []api.Gap {
 	fix := "wait: a backfill will resend the table"
 	if to == "" {
-		fix = "wait until the pipeline captures the table's changes again: a backfill will then resend the table"
+		fix = "if the status lists the table as not fully published, fix that; once it is captured again, a backfill resends it"
 	}
 	var gaps []api.Gap
 	for _, table := range []string{sourcetest.Items, sourcetest.Lines} {

@@ -40,7 +40,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 			return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
 		}
 
-		seen := &recordingRouter{Router: router}
+		seen := newRecordingRouter(router)
 		var opts database.CheckOptions
 		if answers {
 			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name)
@@ -48,14 +48,14 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		}
 
 		ofSource := correctSlotFinding(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others)
-		findings = append(findings, inPipeline(p.Name, ofSource)...)
+		findings = append(findings, aboutTables(p.Name, seen.asked, ofSource)...)
 		findings = append(findings, inPipeline(p.Name, checkCredentials(ctx, cfg, p, seen))...)
-		findings = append(findings, inPipeline(p.Name, database.CheckSchemas(ctx, cfg, p, router, seen.tables))...)
+		findings = append(findings, aboutTables(p.Name, seen.asked, database.CheckSchemas(ctx, cfg, p, router, seen.tables))...)
 		findings = append(findings, gapFindings(running, p.Name)...)
 
 		found, err := router.Topics(seen.tables)
 		for _, problem := range splitErrors(err) {
-			findings = append(findings, Finding{kafkasync.FindingOf(finding.TopicAccess, problem), p.Name})
+			findings = append(findings, Finding{Finding: kafkasync.FindingOf(finding.TopicAccess, problem), Pipeline: p.Name})
 		}
 		wanted.add(p.Name, found)
 	}
@@ -182,12 +182,19 @@ type recordingRouter struct {
 	*route.Router
 
 	tables []string
+	asked  tableSet // has the tables that are not captured too
 	// withCredentialColumn lists the tables that have a wanted column with a credential's name.
 	withCredentialColumn []string
 }
 
+func newRecordingRouter(router *route.Router) *recordingRouter {
+	return &recordingRouter{Router: router, asked: tableSet{}}
+}
+
 // Captures reports whether the pipeline's rules capture the table, and if so adds it to r.tables.
 func (r *recordingRouter) Captures(table string) bool {
+	r.asked[table] = true
+
 	captured := r.Router.Captures(table)
 	if captured {
 		r.tables = append(r.tables, table)

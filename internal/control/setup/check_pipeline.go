@@ -190,7 +190,7 @@ func gapFindings(status *api.Status, pipeline string) []Finding {
 			Why:      why,
 			Fix:      fixes,
 		}
-		found = append(found, Finding{f, pipeline})
+		found = append(found, Finding{Finding: f, Pipeline: pipeline})
 	}
 
 	add(kafkasync.SeverityWarning, "changes to these tables were missed, and will not be backfilled automatically: ",

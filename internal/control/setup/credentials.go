@@ -79,10 +79,14 @@ func findCredentials(ctx context.Context, cfg *config.Config, p config.Pipeline,
 
 // publishedCredential returns a column in a table's messages that looks like a credential, or "".
 func publishedCredential(rules *route.Router, table string, d source.Description) string {
-	published, _ := rules.WantedColumns(table, d.Columns, d.PrimaryKey) // T03 reports the error
+	key := d.PrimaryKey
+	if len(key) == 0 { // the statement that check prints would publish the table
+		key = d.AdvisedKey
+	}
+	published, _ := rules.WantedColumns(table, d.Columns, key) // T03 reports the error
 
 	for _, column := range published {
-		named := isCredentialColumn(column) || isCredentialTable(table) && slices.Contains(d.PrimaryKey, column)
+		named := isCredentialColumn(column) || isCredentialTable(table) && slices.Contains(key, column)
 
 		// A number is no secret: such a session has its cookie in another column.
 		opaque := slices.Contains([]source.BaseType{source.TypeText, source.TypeBinary, source.TypeUnknown}, d.Types[column].Base)

@@ -13,10 +13,24 @@ type Finding struct {
 	kafkasync.Finding
 
 	Pipeline string `json:"pipeline,omitempty"`
+
+	table, cause string // see tableSet.splitFinding; "" unless the finding is about a table
 }
 
 func inPipeline(pipeline string, found []kafkasync.Finding) []Finding {
-	return slicesx.Map(found, func(f kafkasync.Finding) Finding { return Finding{f, pipeline} })
+	return slicesx.Map(found, func(f kafkasync.Finding) Finding { return Finding{Finding: f, Pipeline: pipeline} })
+}
+
+// aboutTables is inPipeline for findings that may be about the tables of the pipeline's database.
+func aboutTables(pipeline string, tables tableSet, found []kafkasync.Finding) []Finding {
+	all := inPipeline(pipeline, found)
+	for i := range all {
+		if table, cause := tables.splitFinding(all[i].What); table != "" {
+			all[i].table = table
+			all[i].cause = cause
+		}
+	}
+	return all
 }
 
 func isError(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }

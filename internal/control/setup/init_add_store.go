@@ -90,7 +90,7 @@ func (s *draftStore) findProblems(ctx context.Context, cfg config.Config, p conf
 		return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
 	}
 	cfg.Stores = append(slices.Clone(cfg.Stores), *s.asConfigured(&p))
-	ofSource := checkSource(ctx, &cfg, p, &recordingRouter{Router: router}, database.CheckOptions{})
+	ofSource := checkSource(ctx, &cfg, p, newRecordingRouter(router), database.CheckOptions{})
 	found = append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return f.SQL == "" })...)
 	return errorsAndWarnings(inPipeline("", found)), nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // catalog holds the tables of a database.
@@ -65,7 +66,7 @@ func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (ca
 		return catalog{}, fmt.Errorf("reading the table rules: %w", err)
 	}
 
-	seen := &recordingRouter{Router: router}
+	seen := newRecordingRouter(router)
 	findings := database.Check(ctx, cfg, p, seen, database.CheckOptions{})
 	if err := ctx.Err(); err != nil {
 		return catalog{}, fmt.Errorf("inspecting the database: interrupted: %w", context.Cause(ctx))
@@ -77,7 +78,7 @@ func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (ca
 	}
 
 	c := catalog{tables: slicesx.SortedSet(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
-	c.markUnpublishable(findings, router)
+	c.markUnpublishable(aboutTables(p.Name, seen.asked, findings), router)
 
 	c.credentials, err = findCredentials(ctx, cfg, p, seen)
 	return c, err
@@ -100,7 +101,7 @@ func databaseCheckError(findings []kafkasync.Finding) error {
 }
 
 // markUnpublishable marks each table that, according to the findings, cannot be published.
-func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.Router) {
+func (c *catalog) markUnpublishable(findings []Finding, router *route.Router) {
 	// The IDs of the findings that make init skip a table. Other errors that name a table, such as
 	// a missing privilege, are left for the user to fix on the server.
 	ofTables := []string{
@@ -109,18 +110,16 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 	}
 
 	for _, f := range findings {
-		if !isError(f) || !slices.Contains(ofTables, f.ID) {
+		// A table that lacks only the statement that makes an index its key stays in the file.
+		needsOnlySQL := f.ID == finding.RuleColumns && f.SQL != ""
+		if !isError(f.Finding) || !slices.Contains(ofTables, f.ID) || needsOnlySQL || c.unpublishable[f.table].ID != "" {
 			continue
 		}
-		for word := range strings.FieldsSeq(f.What) {
-			table := strings.TrimRight(word, ",:;")
-			if _, is := slices.BinarySearch(c.tables, table); is && c.unpublishable[table].ID == "" {
-				// Remove the mention of the table's rule from the message. The user did not write
-				// that rule; init added it temporarily to list the tables.
-				f.What, _, _ = strings.Cut(f.What, ", and its rule")
-				c.unpublishable[table] = f
-			}
-		}
+
+		// The user did not write the table's rule; init added it temporarily to list the tables.
+		f.What, _, _ = strings.Cut(f.What, ", and its rule")
+		f.Fix, _ = faults.CutSkipping(f.table, f.Fix)
+		c.unpublishable[f.table] = f.Finding
 	}
 
 	for _, table := range c.tables {
@@ -178,6 +177,8 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 		d.captured++
 	}
 
+	rules = groupByComments(rules)
+
 	for _, p := range patterns {
 		comment := "matches no table yet"
 		if names := matched[p]; len(names) > 0 {
@@ -193,6 +194,19 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 	}
 }
 
+// groupByComments puts the rules that have the same comments together, and keeps the comments of
+// the first one.
+func groupByComments(rules []draftRule) []draftRule {
+	slices.SortStableFunc(rules, func(a, b draftRule) int { return slices.Compare(a.Comments, b.Comments) })
+
+	for i := len(rules) - 1; i > 0; i-- {
+		if slices.Equal(rules[i].Comments, rules[i-1].Comments) {
+			rules[i].Comments = nil
+		}
+	}
+	return rules
+}
+
 // whyLeftOut returns the comments of a table's skip rule, or nil if the table needs none.
 func (c *catalog) whyLeftOut(table string) []string {
 	if column, found := c.credentials[table]; found {
@@ -202,7 +216,8 @@ func (c *catalog) whyLeftOut(table string) []string {
 		}
 	}
 	if why, found := c.unpublishable[table]; found {
-		return []string{"left out: " + oneLine(why.What), "to publish it: " + oneLine(why.Fix)}
+		what := strings.Replace(why.What, table, "the table", 1)
+		return []string{"left out: " + oneLine(what), "to publish it: " + oneLine(why.Fix)}
 	}
 	return nil
 }

@@ -126,8 +126,7 @@ func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (
 		return nil, nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("%s has no primary key, and its rule in the config file (match: %s) specifies no key columns", table, r.Match),
-			Fix: "add a primary key ('kafkasync check' prints the statement); or list a unique combination of NOT NULL columns under " +
-				"key: in the table rule; or set skip: true",
+			Fix:   "run kafkasync check, which says how to give the table a key; or set skip: true in a rule for the table",
 		}
 	}
 

@@ -172,6 +172,17 @@ func (r *Router) IsPublishedOnlyForStores(table string) bool {
 	return rule != nil && !rule.joinOnly && rule == r.ruleForStoreOnlyTable(table)
 }
 
+// IsCapturedOnlyByWildcard implements source.TableRules.
+func (r *Router) IsCapturedOnlyByWildcard(table string) bool {
+	rule := firstMatchingRule(r.rules, table)
+	if rule == nil || rule.Skip || rule.catchAll || rule.match.isLiteral() {
+		return false
+	}
+
+	ofStore := r.ruleForStoreOnlyTable(table)
+	return ofStore == nil || ofStore.joinOnly
+}
+
 // TouchRuleCoversJoin reports whether a configured touch rule already
 // republishes every row that the lookup l would find, so that a store can skip the lookup.
 //

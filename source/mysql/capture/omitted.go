@@ -5,7 +5,9 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 )
 
@@ -21,6 +23,24 @@ type UnpublishableError struct {
 
 func (e *UnpublishableError) Error() string { return e.Err.Error() }
 func (e *UnpublishableError) Unwrap() error { return e.Err }
+
+// MissingKeyFault returns the Fault for a table whose rule fails only for lack of a key, or nil.
+func MissingKeyFault(sel source.Selector, table string, d source.Definition) *kafkasync.Fault {
+	if len(d.PrimaryKey) > 0 || len(d.Columns) == 0 || len(sel.Key(table, nil)) > 0 {
+		return nil
+	}
+
+	_, without := sel.WantedColumns(table, d.Columns, nil)
+	if _, with := sel.WantedColumns(table, d.Columns, d.Columns[:1]); with != nil || without == nil {
+		return nil
+	}
+
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop,
+		What:  table + " has no primary key, and no unique index on NOT NULL columns",
+		Fix:   faults.AdviseSkipping(sel, table, "give the table such an index; "+faults.PrimaryKeyCaveat),
+	}
+}
 
 // StopPublishingTable stops publishing a table at a position, so that it does not block the other
 // tables. Its changes are missed until resumePublishingTable, which records them as a gap.

@@ -141,7 +141,7 @@ func unknownKeysFault(t *table) kafkasync.Fault {
 
 func untraceableFault(l *link) kafkasync.Fault {
 	return kafkasync.Fault{
-		What: fmt.Sprintf("the cascades of foreign key %s of %s cannot be followed, because %s", l.name, l.child.name, l.problem),
+		What: fmt.Sprintf("the cascades of foreign key %q of %s cannot be followed, because %s", l.name, l.child.name, l.problem),
 		Fix:  "have the application change the child rows itself",
 	}
 }

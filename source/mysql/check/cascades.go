@@ -86,7 +86,7 @@ func (c *tableChecker) checkUnfollowedCascades(id string) {
 		for _, link := range t.Cascades {
 			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
 				follow+". Otherwise set refresh: 1d in the table's rule, which resends all rows once a day"+instead,
-				"foreign key %s of %s (%s) changes rows when %s changes",
+				"foreign key %q of %s (%s) changes rows when %s changes",
 				link.Name, t.FullName, strings.Join(link.Actions, ", "), link.Parent)
 		}
 	}

@@ -121,6 +121,7 @@ func (c *checker) run(ctx context.Context, probe server.Config) {
 	tables.checkTables()
 	tables.checkRowImages()
 	tables.checkCascades(ctx, c.conn)
+	tables.checkKeyEquality() // after the cascades, which matter more
 
 	c.checkExcessPrivileges(ctx)
 	c.checkBinlogAccess(ctx, tables.captured)

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
+	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -139,7 +140,6 @@ func (c *tableChecker) checkTables() {
 	c.Okf(finding.TableEngine, "the tables are transactional")
 	c.Okf(finding.RuleColumns, "the tables have the columns that the rules require")
 	c.Okf(finding.NullableKey, "the key columns are NOT NULL, and no primary key uses a column prefix")
-	c.Okf(finding.KeyEquality, "key values that the database treats as equal produce the same Kafka message key")
 	if c.dialer.MariaDB {
 		c.Okf(finding.CompressedColumns, "the columns that the rules require can be read")
 	}
@@ -172,24 +172,21 @@ func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 		fix = fault.Fix
 	}
 
-	keyless := false
-	if len(t.Key()) == 0 && len(t.Columns) > 0 {
-		_, withKey := c.sel.WantedColumns(t.FullName, t.ColumnNames(), t.ColumnNames()[:1])
-		keyless = withKey == nil
-	}
+	keyless := capture.MissingKeyFault(c.sel, t.FullName, source.Definition{Columns: t.ColumnNames(), PrimaryKey: t.Key()})
 
 	switch {
 	case t.ColumnGrantsOnly:
 		fault := t.HiddenColumnsFault(c.server.User)
 		what = fault.What
 		fix = fault.Fix
-	case keyless:
-		fix = adviceToAddPrimaryKey(t)
+	case keyless != nil:
+		what = keyless.What
+		fix = keyless.Fix
 	case fix == "":
 		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", quote.Name(t.FullName), quote.Names(t.ColumnNames()))
 	}
 
-	c.Errorf(finding.RuleColumns, c.consequenceOfUnpublishableTable(t, !keyless), fix, "%s", what)
+	c.Errorf(finding.RuleColumns, c.consequenceOfUnpublishableTable(t, keyless == nil), fix, "%s", what)
 }
 
 // consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
@@ -199,13 +196,6 @@ func (c *tableChecker) consequenceOfUnpublishableTable(t *catalog.Table, fixable
 		return "the pipeline stops at the next change to the table"
 	}
 	return "the table is skipped: its changes are not published"
-}
-
-// adviceToAddPrimaryKey returns the statement that gives a table a primary key.
-func adviceToAddPrimaryKey(t *catalog.Table) string {
-	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
-		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
-		t.QuotedName, server.QuoteName(t.UnusedColumnName()))
 }
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
@@ -229,37 +219,47 @@ func stripCompressedComment(columnType string) string {
 	return strings.TrimSpace(before) + after
 }
 
-// checkKeyColumn checks that a key column is NOT NULL, and that values that are equal in the
-// database produce equal message keys.
+// checkKeyColumn checks that a key column is NOT NULL. Its fix and those of checkKeyEquality have
+// no statement, because the server refuses to modify many of the columns that foreign keys use.
 func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) {
 	if column.Nullable {
 		c.Errorf(finding.NullableKey, "a row without a key cannot be published",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
-				t.QuotedName, server.QuoteName(column.Name), column.Type), "the key column %q of %s may be NULL", column.Name, t.FullName)
+			"list other columns under key in the table's rule, or declare the column NOT NULL",
+			"the key column %q of %s may be NULL", column.Name, t.FullName)
 	}
 
 	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p catalog.IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
 		c.Hintf(finding.NullableKey, "the Kafka message key contains the whole column value, not just the prefix", "",
 			"the primary key of %s contains only a prefix of column %q", t.FullName, column.Name)
 	}
+}
 
-	if c.sel.IsUnpublishedTable(t.FullName) { // no consumer sees the key
-		return
+// checkKeyEquality checks that values that are equal in the database produce equal message keys.
+func (c *tableChecker) checkKeyEquality() {
+	for _, t := range c.captured {
+		if c.sel.IsUnpublishedTable(t.FullName) { // no consumer sees the key
+			continue
+		}
+
+		for _, name := range c.sel.Key(t.FullName, t.Key()) {
+			switch column := t.Column(name); {
+			case column == nil: // T03 reports it
+			case column.DataType == "float":
+				c.Warnf(finding.KeyEquality,
+					"a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
+					"have consumers cast the value to FLOAT, or make the column a DOUBLE or a DECIMAL",
+					"the key column %q of %s is a float", name, t.FullName)
+			case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
+				c.Warnf(finding.KeyEquality,
+					"'A' and 'a' are the same key in the database, but different keys in Kafka. "+
+						"An update that changes only the case leaves a stale row under the old key",
+					"no action is needed if the case of a key never changes, as with UUIDs; otherwise have consumers compare keys case-insensitively",
+					"the key column %q of %s has a collation that is case-insensitive", name, t.FullName)
+			}
+		}
 	}
 
-	const binary = "; -- keep the rest of the column definition. Alternatively, make consumers compare keys case-insensitively"
-	switch {
-	case column.DataType == "float":
-		c.Warnf(finding.KeyEquality,
-			"a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.QuotedName, server.QuoteName(column.Name)), "the key column %q of %s is a %s", column.Name, t.FullName, column.DataType)
-	case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
-		c.Warnf(finding.KeyEquality,
-			"'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
-				"An update that changes only the case leaves a stale row under the old key",
-			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.QuotedName, server.QuoteName(column.Name), column.Type, column.Charset)+binary,
-			"the key column %q of %s has the collation %s, which is case-insensitive", column.Name, t.FullName, column.Collation)
-	}
+	c.Okf(finding.KeyEquality, "key values that the database treats as equal produce the same Kafka message key")
 }
 
 // checkRowImages checks that the row images of updates and deletes contain the columns that the

@@ -69,7 +69,7 @@ func (p *pagePlan) hasExpired() bool { return time.Since(p.createdAt) >= planTTL
 
 // buildAndCachePlan returns the plan for a table that inspect has seen.
 func (r *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFacts) (*pagePlan, error) {
-	primary := t.PrimaryKey()
+	primary := t.DefaultKey(r.selector)
 	wanted, err := r.selector.WantedColumns(name, t.ColumnNames(), primary)
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)

@@ -153,7 +153,7 @@ func (r *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPag
 	}
 
 	columns := t.ColumnNames()
-	wanted, err := r.selector.WantedColumns(page.Table, columns, t.PrimaryKey())
+	wanted, err := r.selector.WantedColumns(page.Table, columns, t.DefaultKey(r.selector))
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns: %w", err)
 	}
@@ -169,7 +169,7 @@ func (r *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPag
 	}
 
 	plan := &recentPlan{extra: page.Columns, pagePlan: pagePlan{
-		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.PrimaryKey()}, quoted: t.FromClause(), key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
+		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.DefaultKey(r.selector)}, quoted: t.FromClause(), key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
 	}}
 	for _, name := range wanted {
 		plan.wanted = append(plan.wanted, server.QuoteName(name))

@@ -42,7 +42,9 @@ func (tr *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *ta
 			fit[t.OID] = err == nil
 			added = added || err == nil
 		default:
-			err = withAddTableAdvice(err, inv.publication, t)
+			if found := tr.publisher.TableProblems(inv.publication, t); len(found) == 1 {
+				err = inv.publication.WithAddTableAdvice(found[0].Fault, t)
+			}
 		}
 
 		if err != nil && ctx.Err() != nil {

@@ -2,10 +2,11 @@ package capture
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -31,37 +32,55 @@ func PublishGeneratedColumnsSQL(publication string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", server.QuoteName(publication))
 }
 
-// adviseMissingPrimaryKey returns a statement that adds a primary key, if the table's rule fails
-// without one and would work with one. Otherwise it returns "".
-func adviseMissingPrimaryKey(sel source.Selector, t *catalog.Table) string {
+// missingKeyFault returns the Fault for a table whose rule fails only for lack of a key, or nil.
+// The advice changes the schema as little as it can, because the schema may be another project's:
+// its later migrations would fail on a primary key that they do not expect.
+func missingKeyFault(sel source.Selector, t *catalog.Table) *kafkasync.Fault {
 	all := t.ColumnNames()
-	if len(t.PrimaryKey()) > 0 || len(all) == 0 {
-		return ""
+	if len(t.DefaultKey(sel)) > 0 || len(all) == 0 {
+		return nil
+	}
+
+	x := t.NarrowestKeyIndex()
+	key := all[:1]
+	if x != nil {
+		key = x.Columns
 	}
 
 	_, without := sel.WantedColumns(t.Name, all, nil)
-	if _, with := sel.WantedColumns(t.Name, all, all[:1]); with != nil || without == nil {
-		return ""
+	if _, with := sel.WantedColumns(t.Name, all, key); with != nil || without == nil {
+		return nil
 	}
-	return addPrimaryKeySQL(t, all)
+
+	what := t.Name + " has no primary key"
+	switch {
+	case x == nil:
+		return faults.NewRetryableFault(what+", and no unique index on NOT NULL columns", faults.AdviseSkipping(sel, t.Name,
+			"give the table such an index, and make that its replica identity (ALTER TABLE ... REPLICA IDENTITY USING INDEX ...); "+
+				faults.PrimaryKeyCaveat))
+	case slicesx.ContainsAll(t.IdentityColumns(), key): // another program may need REPLICA IDENTITY FULL
+		return faults.NewRetryableFault(what+", and its rule names no key", faults.AdviseSkipping(sel, t.Name,
+			fmt.Sprintf("set key: %s in a rule for %s", quote.ConfigList(key), quote.Name(t.Name))))
+	case t.Kind == 'p':
+		return faults.NewRetryableFault(what+", and is partitioned", faults.AdviseSkipping(sel, t.Name,
+			"give the table a primary key, because new partitions inherit no other replica identity"))
+	}
+
+	sql := fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY USING INDEX %s;", t.QuotedName(), server.QuoteName(x.Name))
+	remark := " -- adds no key, column or index; or set skip: true in a rule for the table"
+	if !source.NeedsDefaultKey(sel, t.Name) {
+		remark = " " + quote.SQLComment("and set key: "+quote.ConfigList(key)+" in the table's rule")
+	}
+	return faults.SQLFix(sql, remark).ToRetryableFault(what + ", and its unique index is not its replica identity")
 }
 
-// addPrimaryKeySQL returns the statement that gives a table a primary key: over the columns of a
-// unique index if there is a suitable one, else over a new column.
-func addPrimaryKeySQL(t *catalog.Table, all []string) string {
-	for _, x := range t.Indexes {
-		if x.Usable && x.NotNull {
-			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); %s", t.QuotedName(), server.QuoteNames(x.Columns),
-				quote.SQLComment("or set key: "+quote.ConfigList(x.Columns)+" in the table's rule"))
-		}
+// adviseLogging returns the advice for a table that is unlogged, or has the unlogged partition h.
+func adviseLogging(sel source.Selector, t *catalog.Table, h catalog.Relation) faults.Fix {
+	if sel.IsCapturedOnlyByWildcard(t.Name) {
+		return faults.Fix{Text: faults.AdviseSkipping(sel, t.Name, "make it logged (ALTER TABLE ... SET LOGGED), which writes it to the WAL once")}
 	}
-
-	name := "id"
-	for slices.Contains(all, name) {
-		name = "row_" + name
-	}
-	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; -- rewrites the table; or, "+
-		"in the table's rule, list columns that identify a row under key, or set skip: true", t.QuotedName(), server.QuoteName(name))
+	return faults.Fix{Text: "ALTER TABLE " + h.QuotedName() + " SET LOGGED; -- writes the whole table to the WAL once; " +
+		"or set skip: true in a rule for the table"}
 }
 
 // adviseEndingExclusion returns the statement that takes a table off the publication's EXCEPT list.

@@ -61,7 +61,7 @@ func (w *childWatch) readFamilies(ctx context.Context, conn *pgx.Conn) (_ []sour
 		return nil, err
 	}
 
-	all, err := catalog.Families(ctx, conn, w.hypertables)
+	all, err := catalog.Families(ctx, conn, w.publisher.selector, w.hypertables)
 	return w.publisher.selector.SelectFamilies(all), err
 }
 

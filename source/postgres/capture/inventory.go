@@ -57,7 +57,7 @@ const (
 	shapesSQL = `SELECT coalesce(CASE WHEN c.relispartition THEN pg_partition_root(c.oid)::oid END, c.oid),
 		hashtextextended(concat_ws(' ', c.oid, c.relreplident, c.relpersistence, c.relispartition, c.relnatts,
 		i.indexrelid, i.indisprimary, i.indisreplident, i.indisvalid), 0),
-		hashtextextended(concat_ws(' ', c.oid, c.xmin, i.indexrelid, i.indisprimary), 0)
+		hashtextextended(concat_ws(' ', c.oid, c.xmin, i.indexrelid, i.indisprimary, i.indisreplident), 0)
 	FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisunique
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
 )

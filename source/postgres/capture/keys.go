@@ -21,6 +21,7 @@ import (
 // key. The catalog cannot help if the table was dropped before its last changes were read. So the
 // last known key is stored with each captured table, as a suffix of source.Coverage.ID:
 // t16411.16385@742["tenant","id"]. The part before the key comes from publicationMembershipID.
+// A replica identity index that is the default key counts as a primary key here.
 
 // encodeCapturedTableID builds the ID under which a captured table is stored, from its
 // publication membership ID and its primary key columns.
@@ -126,7 +127,7 @@ func (tr *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found [
 
 		// If a key column was renamed, older rows in the WAL still use its original name.
 		tr.keys.addIfUnknown(t.OID, originalKeys[t.OID])
-		tr.keys.setCurrentKey(t.OID, t.PrimaryKey())
+		tr.keys.setCurrentKey(t.OID, t.DefaultKey(tr.selector))
 	}
 
 	before := tr.memory.CapturedTables()
@@ -135,11 +136,11 @@ func (tr *Tracker) storePrimaryKeys(ctx context.Context, conn *pgx.Conn, found [
 	for i := range after {
 		c := &after[i]
 		t := byOID[parseOIDFromCapturedTableID(c.ID)]
-		if t == nil || len(t.PrimaryKey()) == 0 {
+		if t == nil || len(t.DefaultKey(tr.selector)) == 0 {
 			continue // the table, or its key, is gone
 		}
 
-		if c.ID, err = encodeCapturedTableID(membershipOf(c.ID), t.PrimaryKey()); err != nil {
+		if c.ID, err = encodeCapturedTableID(membershipOf(c.ID), t.DefaultKey(tr.selector)); err != nil {
 			return err
 		}
 	}

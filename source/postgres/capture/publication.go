@@ -170,17 +170,18 @@ func (p *Publication) CanAddTables(missing []catalog.Table) bool {
 	return p.Owned && len(TablesNotOwned(missing)) == 0
 }
 
-// withAddTableAdvice appends ALTER PUBLICATION ... ADD TABLE to the suggested fix in err, if our
-// role is not allowed to add the table. err says why the table cannot be published.
-func withAddTableAdvice(err error, p *Publication, t *catalog.Table) error {
+// WithAddTableAdvice adds ALTER PUBLICATION ... ADD TABLE to the fix of a table that cannot be
+// published, if our role is not allowed to add the table. One transaction keeps the table out of
+// the publication if the first statement fails. A fix that needs a decision stays as it is.
+func (p *Publication) WithAddTableAdvice(fault *kafkasync.Fault, t *catalog.Table) *kafkasync.Fault {
 	missing := []catalog.Table{*t}
-	var fault *kafkasync.Fault
-	if p.AllTables || p.CanAddTables(missing) || !errors.As(err, &fault) || fault.Fix == "" {
-		return err
+	if fault.SQL == "" || p.AllTables || p.IncludesTable(t) || p.CanAddTables(missing) {
+		return fault
 	}
 
 	both := *fault
-	both.Fix += "\n" + server.JoinStatements(addTablesSQL(p.Name, missing)) + runAsOwnerNote
+	both.SQL = "BEGIN; " + fault.SQL + " " + server.JoinStatements(addTablesSQL(p.Name, missing)) + " COMMIT;"
+	both.Fix = strings.Replace(fault.Fix, fault.SQL, both.SQL, 1)
 	return &both
 }
 

@@ -106,31 +106,32 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 
 	if t.Distributed {
 		add(finding.TableKind, t.Relation, "it is a Citus table, whose changes are logged for its shards",
-			faults.Fix{Text: "set skip: true in a rule for the table, or make it an ordinary table with Citus's undistribute_table"})
+			faults.Fix{Text: faults.AdviseSkipping(pb.selector, t.Name, "make it an ordinary table with Citus's undistribute_table")})
 		return found
 	}
 
-	keyFix := adviseMissingPrimaryKey(pb.selector, t)
+	keyless := missingKeyFault(pb.selector, t)
 	heaps := t.LeafPartitionsOrSelf()
 	for _, h := range heaps {
 		if h.Persistence == 'u' {
-			add(finding.TableKind, h, "it is an unlogged table",
-				faults.Fix{Text: fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
-					"true in a rule for the table", h.QuotedName())})
+			add(finding.TableKind, h, "it is an unlogged table", adviseLogging(pb.selector, t, h))
 		}
 
-		// Do not report the replica identity if its only problem is a missing primary key that the
-		// config needs anyway. The missing key is reported below, and adding it fixes both.
-		if why := h.ReplicaIdentityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
+		// The advice for a missing key covers the replica identity.
+		if why := h.ReplicaIdentityProblem(); why != "" && keyless == nil {
 			add(finding.ReplicaIdentity, h,
 				"adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, p.adviseHowToUnblockUpdates(h))
 		}
 	}
 
-	primary := t.PrimaryKey()
+	if keyless != nil {
+		return append(found, Problem{finding.RuleColumns, keyless})
+	}
+
+	primary := t.DefaultKey(pb.selector)
 	wanted, err := t.WantedColumns(pb.selector)
 	if err != nil {
-		return append(found, Problem{finding.RuleColumns, invalidTableRuleFault(t, err, keyFix)})
+		return append(found, Problem{finding.RuleColumns, invalidTableRuleFault(t, err)})
 	}
 
 	identifying := pgoutput.ColumnsNeededFromOldRow(pb.selector.Key(t.Name, primary), primary, wanted)
@@ -154,15 +155,13 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 }
 
 // invalidTableRuleFault returns the Fault for a config rule that does not match its table's
-// definition, such as a rule that names a missing column. keyFix is a statement that adds a missing
-// primary key, or "". If it is set, it is the only suggested fix.
-func invalidTableRuleFault(t *catalog.Table, err error, keyFix string) *kafkasync.Fault {
+// definition, such as a rule that names a missing column.
+func invalidTableRuleFault(t *catalog.Table, err error) *kafkasync.Fault {
 	fault := faults.NewRetryableFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(t.ColumnNames(), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		fault.What = known.What
 		fault.Fix = cmp.Or(known.Fix, fault.Fix)
 	}
-	fault.Fix = cmp.Or(keyFix, fault.Fix)
 	return fault
 }
 

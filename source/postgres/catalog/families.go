@@ -16,7 +16,7 @@ const familiesSQL = `WITH RECURSIVE tree (root, oid) AS (
 		WHERE p.relkind = 'r' AND p.relhassubclass AND p.relpersistence <> 't'
 		UNION
 		SELECT t.root, i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
-	SELECT n.nspname, c.relname, ` + PrimaryKeySQL + `, cn.nspname, child.relname, child.oid,
+	SELECT n.nspname, c.relname, ` + KeysSQL + `, cn.nspname, child.relname, child.oid,
 		(SELECT sum(hashtext(i.xmin::text)) FROM pg_inherits i WHERE i.inhrelid = child.oid), child.relkind <> 'r'
 	FROM tree t JOIN pg_class c ON c.oid = t.root JOIN pg_namespace n ON n.oid = c.relnamespace
 	JOIN pg_class child ON child.oid = t.oid JOIN pg_namespace cn ON cn.oid = child.relnamespace
@@ -24,15 +24,16 @@ const familiesSQL = `WITH RECURSIVE tree (root, oid) AS (
 
 // Families returns the tables from which others inherit. It leaves out the given Hypertables,
 // because TimescaleDB moves the rows of their chunks about.
-func Families(ctx context.Context, conn *pgx.Conn, hypertables []string) (all []source.Family, _ error) {
+func Families(ctx context.Context, conn *pgx.Conn, sel source.Selector, hypertables []string) (all []source.Family, _ error) {
 	var parentSchema, parent, schema, name string
-	var key []string
+	var primary, identity []string
 	var child source.Child
-	into := []any{&parentSchema, &parent, &key, &schema, &name, &child.OID, &child.Attachment, &child.Excluded}
+	into := []any{&parentSchema, &parent, &primary, &identity, &schema, &name, &child.OID, &child.Attachment, &child.Excluded}
 
 	rows, _ := conn.Query(ctx, familiesSQL) // ForEachRow returns the error
 	_, err := pgx.ForEachRow(rows, into, func() error {
 		if parent := source.FullName(parentSchema, parent); len(all) == 0 || all[len(all)-1].Parent != parent {
+			key := source.DefaultKey(sel, parent, primary, identity)
 			all = append(all, source.Family{Parent: parent, PrimaryKey: slices.Clone(key)})
 		}
 

@@ -357,10 +357,15 @@ func queryIndexes(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint
 	return found, server.Classify(err, "listing the indexes")
 }
 
-// PrimaryKeySQL is the array of the primary key's columns, in key order, for a row of pg_class c.
-const PrimaryKeySQL = `ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
+// KeysSQL has the two arrays that source.DefaultKey takes, for a row of pg_class c: the columns of
+// the primary key, and those of the replica identity index.
+const (
+	KeysSQL = indexColumnsSQL + `i.indisprimary ORDER BY k.n), ` + indexColumnsSQL + `i.indisreplident AND i.indisvalid ORDER BY k.n)`
+
+	indexColumnsSQL = `ARRAY(SELECT a.attname::text FROM pg_index i CROSS JOIN LATERAL unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
 		JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum
-		WHERE i.indrelid = c.oid AND i.indisprimary AND k.n <= i.indnkeyatts ORDER BY k.n)`
+		WHERE i.indrelid = c.oid AND k.n <= i.indnkeyatts AND `
+)
 
 // PartitionTreeSQL lists the table $1 and its partitions.
 const PartitionTreeSQL = `WITH RECURSIVE tree (oid) AS (

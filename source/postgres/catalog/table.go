@@ -85,6 +85,33 @@ func (r *Relation) PrimaryKey() []string {
 	return nil
 }
 
+// identityIndexColumns returns the columns of the index of REPLICA IDENTITY USING INDEX, or nil.
+func (r *Relation) identityIndexColumns() []string {
+	for _, x := range r.Indexes {
+		if x.ReplicaIdentity && x.Usable {
+			return x.Columns
+		}
+	}
+	return nil
+}
+
+// DefaultKey returns the columns that the rules take for the primary key: see source.DefaultKey.
+func (t *Table) DefaultKey(sel source.Selector) []string {
+	return source.DefaultKey(sel, t.Name, t.PrimaryKey(), t.identityIndexColumns())
+}
+
+// NarrowestKeyIndex returns the unique index with the fewest columns that could be the table's key,
+// or nil.
+func (r *Relation) NarrowestKeyIndex() *Index {
+	eligible := slicesx.Filter(r.Indexes, func(x Index) bool { return x.Usable && x.NotNull && !x.Generated })
+	if len(eligible) == 0 {
+		return nil
+	}
+
+	narrowest := slices.MinFunc(eligible, func(a, b Index) int { return len(a.Columns) - len(b.Columns) })
+	return &narrowest
+}
+
 // ReplicaIdentityIndex returns the replica identity index, or nil if the replica identity is FULL,
 // NOTHING or unusable.
 func (r *Relation) ReplicaIdentityIndex() *Index {
@@ -175,11 +202,11 @@ func (t *Table) ColumnNames() []string {
 
 // WantedColumns returns the columns that the table's rule needs.
 func (t *Table) WantedColumns(sel source.Selector) ([]string, error) {
-	return sel.WantedColumns(t.Name, t.ColumnNames(), t.PrimaryKey())
+	return sel.WantedColumns(t.Name, t.ColumnNames(), t.DefaultKey(sel))
 }
 
 // MessageKey returns the columns of the Kafka message key.
-func (t *Table) MessageKey(sel source.Selector) []string { return sel.Key(t.Name, t.PrimaryKey()) }
+func (t *Table) MessageKey(sel source.Selector) []string { return sel.Key(t.Name, t.DefaultKey(sel)) }
 
 // Names returns the names of the tables.
 func Names(found []Table) []string {

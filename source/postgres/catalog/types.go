@@ -80,10 +80,15 @@ func BaseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]B
 	return found, server.Classify(err, "reading the column types")
 }
 
-// Describe returns the table's columns, their types and formats, and its primary key.
-func (t *Table) Describe(ctx context.Context, conn *pgx.Conn) (source.Description, error) {
+// Describe returns the table's columns, their types and formats, and its default key.
+func (t *Table) Describe(ctx context.Context, conn *pgx.Conn, sel source.Selector) (source.Description, error) {
 	types, err := t.ColumnTypes(ctx, conn)
 	d := source.Description{Definition: t.Definition(), Types: types, Forms: map[string]source.TextFormat{}}
+
+	d.PrimaryKey = t.DefaultKey(sel)
+	if x := t.NarrowestKeyIndex(); x != nil && len(d.PrimaryKey) == 0 && source.NeedsDefaultKey(sel, t.Name) {
+		d.AdvisedKey = x.Columns
+	}
 
 	for _, a := range t.Columns {
 		d.Forms[a.Name] = a.valueTextFormat()
@@ -94,9 +99,9 @@ func (t *Table) Describe(ctx context.Context, conn *pgx.Conn) (source.Descriptio
 	return d, err
 }
 
-// Definition returns the table's columns and primary key.
+// Definition returns the table's columns and keys.
 func (t *Table) Definition() source.Definition {
-	return source.Definition{Columns: t.ColumnNames(), PrimaryKey: t.PrimaryKey()}
+	return source.Definition{Columns: t.ColumnNames(), PrimaryKey: t.PrimaryKey(), IdentityIndex: t.identityIndexColumns()}
 }
 
 // valueTextFormat returns how the column's values are formatted, or FormUnknown for types that are

@@ -84,9 +84,10 @@ type checker struct {
 	pub                 *capture.Publication // nil: none
 	slot                *slot.State          // nil if missing, or if there is a slotConflict
 	// slotConflict is set if a slot with our name belongs to another plugin, database or program.
-	slotConflict  *kafkasync.Fault
-	adoptsSlot    bool // the first start will adopt the slot that Patroni has created
-	heldByStandby bool // the server sends no changes until a standby is back
+	slotConflict    *kafkasync.Fault
+	adoptsSlot      bool // the first start will adopt the slot that Patroni has created
+	advisesCreation bool // of the publication, which our role may not create
+	heldByStandby   bool // the server sends no changes until a standby is back
 }
 
 func (c *checker) run(ctx context.Context) {
@@ -108,11 +109,11 @@ func (c *checker) run(ctx context.Context) {
 	hintIfSuperuser(c)
 
 	checkTableRules(ctx, c)
+	checkPublication(c) // first, because the fixes of tables may alter the publication
 	checkTables(c)
 	checkHypertables(ctx, c)
 	checkSelectPrivilege(ctx, c)
 	checkPaginationIndexes(c)
-	checkPublication(c)
 	hintIfCannotPublishNewTables(ctx, c)
 
 	checkSlot(c)

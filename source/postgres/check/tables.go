@@ -56,7 +56,14 @@ func checkTables(c *checker) {
 
 	for i := range c.captured {
 		t := &c.captured[i]
-		for _, found := range append(c.publisher.TableProblems(p, t), c.publisher.CheckPublicationFilters(p, t)...) {
+		problems := c.publisher.TableProblems(p, t)
+
+		// checkPublication advises adding the tables that have a replica identity already.
+		if len(problems) == 1 && !t.HasUsableReplicaIdentity() && (c.pub != nil || c.advisesCreation) {
+			problems[0].Fault = p.WithAddTableAdvice(problems[0].Fault, t)
+		}
+
+		for _, found := range append(problems, c.publisher.CheckPublicationFilters(p, t)...) {
 			c.reportFaultIfAny(found.ID, c.setFaultRisk(t, found.Fault))
 		}
 
@@ -171,7 +178,7 @@ func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
 // checkIgnoredColumnsHaveOldValues checks that the WAL contains the full old row, which the
 // `ignore` setting needs.
 func checkIgnoredColumnsHaveOldValues(c *checker, t *catalog.Table) {
-	ignored := c.sel.IgnoredColumns(t.Name, t.PrimaryKey())
+	ignored := c.sel.IgnoredColumns(t.Name, t.DefaultKey(c.sel))
 	if !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
@@ -259,7 +266,7 @@ func checkPublication(c *checker) {
 	case p == nil && len(publishable) == 0:
 		return // reported by checkTableRules and checkTables
 	case p == nil:
-		c.reportFaultIfAny(finding.Publication, c.publisher.RequireCreatePrivilege(c.server.Creates, publishable))
+		c.advisesCreation = c.reportFaultIfAny(finding.Publication, c.publisher.RequireCreatePrivilege(c.server.Creates, publishable))
 		c.Okf(finding.Publication, "publication %s will be created", name)
 		return
 	}

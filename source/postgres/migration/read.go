@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -126,7 +127,7 @@ func (w *Watch) readTables(ctx context.Context, conn *pgx.Conn, oids []uint32) (
 	options := pgx.TxOptions{IsoLevel: pgx.RepeatableRead, AccessMode: pgx.ReadOnly}
 
 	err := pgx.BeginTxFunc(ctx, conn, options, func(tx pgx.Tx) (err error) {
-		if found, err = readKeys(ctx, tx, w.publication, oids); err != nil {
+		if found, err = w.readKeys(ctx, tx, oids); err != nil {
 			return err
 		}
 		if err := readColumns(ctx, tx, oids, found); err != nil {
@@ -143,19 +144,20 @@ func (w *Watch) readTables(ctx context.Context, conn *pgx.Conn, oids []uint32) (
 const keysSQL = `SELECT c.oid, ARRAY(SELECT ` + columnVersionSQL + ` FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0 ORDER BY a.attnum),
 		EXISTS (SELECT FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
 			WHERE r.prrelid = c.oid AND p.pubname = $2::name AND NOT p.puballtables),
-		` + catalog.PrimaryKeySQL + `
+		` + catalog.KeysSQL + `
 	FROM pg_class c WHERE c.oid = ANY($1::oid[])`
 
-// readKeys returns the tables with their primary keys, and without columns and files.
-func readKeys(ctx context.Context, tx pgx.Tx, publication string, oids []uint32) (map[uint32]*observed, error) {
+// readKeys returns the tables with their default keys, and without columns and files.
+func (w *Watch) readKeys(ctx context.Context, tx pgx.Tx, oids []uint32) (map[uint32]*observed, error) {
 	found := make(map[uint32]*observed, len(oids))
 
 	var oid uint32
 	var versions []int64
 	var staysLogged bool
-	var key []string
-	rows, _ := tx.Query(ctx, keysSQL, oids, publication) // ForEachRow returns the error
-	_, err := pgx.ForEachRow(rows, []any{&oid, &versions, &staysLogged, &key}, func() error {
+	var primary, identity []string
+	rows, _ := tx.Query(ctx, keysSQL, oids, w.publication) // ForEachRow returns the error
+	_, err := pgx.ForEachRow(rows, []any{&oid, &versions, &staysLogged, &primary, &identity}, func() error {
+		key := source.DefaultKey(w.selector, w.tables[oid].Name, primary, identity)
 		o := &observed{
 			primaryKey:     slices.Clone(key),
 			origins:        map[uint32]origin{},

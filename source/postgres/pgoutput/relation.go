@@ -174,12 +174,12 @@ func (rel *relation) isStillSkipped(policy SkipPolicy) bool {
 func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name string) error {
 	m := &rel.message
 	columns := slicesx.Map(m.columns, func(c column) string { return c.name })
-	primary, unknown := m.primaryKey(ctx, d.Catalog)
+	primary, unknown := m.primaryKey(ctx, d.Catalog, d.Selector, name)
 
 	var failed error // error of the catalog query
 	wanted, primary, err := source.ChooseColumnsToDecode(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {
 		var now source.Definition
-		now, failed = m.currentDefinition(ctx, d.Catalog)
+		now, failed = m.currentDefinition(ctx, d.Catalog, d.Selector, name)
 		if unknown != nil {
 			now.PrimaryKey = nil // the rows were written under an earlier key
 		}
@@ -237,8 +237,9 @@ func (rel *relation) columnsReadByStoreQueries(sel source.Selector) []string {
 
 // currentDefinition returns a table's definition from the catalog. If the table was dropped or has
 // no primary key, the result has the last known key.
-func (m *relationMessage) currentDefinition(ctx context.Context, catalog Catalog) (source.Definition, error) {
+func (m *relationMessage) currentDefinition(ctx context.Context, catalog Catalog, sel source.Selector, name string) (source.Definition, error) {
 	now, err := catalog.Describe(ctx, m.oid)
+	now.PrimaryKey = source.DefaultKey(sel, name, now.PrimaryKey, now.IdentityIndex)
 	if len(now.PrimaryKey) == 0 {
 		now.PrimaryKey = catalog.NewestMatchingPrimaryKey(m.oid, nil)
 	}
@@ -354,13 +355,13 @@ func (m *relationMessage) requireInReplicaIdentity(name string, columns []string
 	return nil
 }
 
-// primaryKey returns the primary key's columns in key order.
+// primaryKey returns the columns of the table's source.DefaultKey, in key order.
 //
 // The WAL alone is not enough. It lists the columns of the replica identity, but not in key order,
 // and the replica identity need not be the primary key. So the key is read from the catalog. The
 // catalog may be newer than the WAL, so the key is checked against the WAL where possible. The
 // caller ignores a mismatch error if the table's configuration does not need the primary key.
-func (m *relationMessage) primaryKey(ctx context.Context, catalog Catalog) ([]string, error) {
+func (m *relationMessage) primaryKey(ctx context.Context, catalog Catalog, sel source.Selector, name string) ([]string, error) {
 	identity := m.identityColumns()
 	if m.identity == 'd' && len(identity) < 2 {
 		return identity, nil
@@ -371,15 +372,16 @@ func (m *relationMessage) primaryKey(ctx context.Context, catalog Catalog) ([]st
 		return nil, fmt.Errorf("reading the primary key of %s: %w", m.tableName, err)
 	}
 
-	key := now.PrimaryKey
+	key := source.DefaultKey(sel, name, now.PrimaryKey, now.IdentityIndex)
 	switch { // the table was dropped, or has another key now
 	case m.identity == 'd' && !slicesx.SameElements(key, identity):
 		key = catalog.NewestMatchingPrimaryKey(m.oid, func(key []string) bool { return slicesx.SameElements(key, identity) })
 	case len(key) == 0 || !m.hasColumns(key):
 		// The current primary key is missing, or has columns that these rows lack, so look for an
 		// earlier key whose columns they have. If there is none, decoding the table fails, unless
-		// its configuration lists the key columns.
-		key = catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
+		// its configuration lists the key columns. The replica identity index is among the earlier
+		// keys if the rule has got its own key since, and backfills then ignore the index.
+		key = catalog.NewestMatchingPrimaryKey(m.oid, func(key []string) bool { return m.hasColumns(key) && !slices.Equal(key, now.IdentityIndex) })
 	}
 
 	if m.identity == 'd' && !slicesx.SameElements(key, identity) {

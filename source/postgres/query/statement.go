@@ -91,7 +91,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	identity := fmt.Append(nil, cmp.Or(q.Shape, q.Table+"\x00"+q.SQL), q.Exact)
 	s := &documentStatement{conn: c.conn, row: &c.row, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(identity))}
 	s.indexPlan = &indexPlan{}
-	if s.key, err = c.selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
+	if s.key, err = c.selector.WantedColumns(q.Table, t.ColumnNames(), t.DefaultKey(c.selector)); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 

@@ -54,7 +54,7 @@ func (db *Database) analysisInputForDeniedQuery(ctx context.Context, conn *pgx.C
 		return in, err
 	}
 
-	if in.Key, err = db.Selector.WantedColumns(q.Table, t.ColumnNames(), t.PrimaryKey()); err != nil {
+	if in.Key, err = db.Selector.WantedColumns(q.Table, t.ColumnNames(), t.DefaultKey(db.Selector)); err != nil {
 		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 

@@ -7,6 +7,8 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // maxUncapturedCauses is how many problems the uncaptured tables of one pipeline can make. The last
@@ -34,8 +36,11 @@ func uncapturedTableProblems(p *api.Pipeline, stores []api.Store) (found []Probl
 		groups = append(groups[:last:last], slices.Concat(groups[last:]...))
 	}
 
-	for _, group := range groups {
+	fixes := faults.MergeFixes(slicesx.Map(groups, fixesOfUncaptured), moreFixes)
+
+	for i, group := range groups {
 		one, tables := mergeUncaptured(group)
+		one.Fix = fixes[i]
 
 		one.What = fmt.Sprintf("Table %s of pipeline %s is not fully published", tables[0], p.Name)
 		if len(tables) > 1 {
@@ -66,7 +71,15 @@ func causeOfUncaptured(u *api.UncapturedTable) string {
 	return strings.Join(words, " ")
 }
 
-// mergeUncaptured returns a problem with the first table's error and the fixes of all the tables.
+func fixesOfUncaptured(group []*api.UncapturedTable) faults.Cause {
+	return faults.Cause{
+		Tables:   slicesx.Map(group, func(u *api.UncapturedTable) string { return u.Table }),
+		Fixes:    slicesx.Map(group, func(u *api.UncapturedTable) string { return UncapturedTableProblem(*u).Fix }),
+		MaxFixes: faults.MaxPasted,
+	}
+}
+
+// mergeUncaptured returns a problem with the first table's error.
 func mergeUncaptured(group []*api.UncapturedTable) (one Problem, tables []string) {
 	all := make([]Problem, len(group))
 
@@ -82,7 +95,6 @@ func mergeUncaptured(group []*api.UncapturedTable) (one Problem, tables []string
 	return mergeIntoOneProblem(all), tables
 }
 
-// storesThatRead returns the names of the pipeline's stores whose queries read any of the tables.
 // affectedStores returns the stores that miss changes of the tables.
 func affectedStores(pipeline string, tables []*api.UncapturedTable, stores []api.Store) (names []string) {
 	listed := map[string]bool{}

@@ -9,12 +9,14 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // maxFixes is how many suggested remedies are listed for one problem.
 const maxFixes = 20
+
+const moreFixes = "-- and %s more, which will be listed once you have run the statements above"
 
 func missingTableProblems(s *api.Status) (found []Problem) {
 	for _, p := range s.Pipelines {
@@ -58,43 +60,7 @@ func mergeIntoOneProblem(all []Problem) Problem {
 	return one
 }
 
-// joinFixes joins suggested remedies, which are usually SQL statements, into a script with one
-// remedy per line. It drops duplicates. If all remedies end in the same SQL comment, only the last
-// line keeps that comment.
-func joinFixes(fixes []string) string {
-	const remark = " -- "
-
-	var different []string
-	seen := map[string]bool{"": true}
-	for _, fix := range fixes {
-		if !seen[fix] {
-			seen[fix] = true
-			different = append(different, fix)
-		}
-	}
-	if len(different) == 0 {
-		return ""
-	}
-
-	listed := different[:min(len(different), maxFixes)]
-	before := listed[:len(listed)-1]
-	last := listed[len(before)]
-	ending := remark
-	if at := strings.LastIndex(quote.Mask(last), remark); at >= 0 {
-		ending = last[at:]
-	}
-	if !slices.ContainsFunc(before, func(fix string) bool { return !strings.HasSuffix(fix, ending) }) {
-		for i := range before {
-			before[i] = strings.TrimSuffix(before[i], ending)
-		}
-	}
-
-	text := strings.Join(listed, "\n")
-	if more := len(different) - len(listed); more > 0 {
-		text += fmt.Sprintf("\n-- and %s more, which will be listed once you have run the statements above", human.WithCommas(int64(more)))
-	}
-	return text
-}
+func joinFixes(fixes []string) string { return faults.JoinFixes(fixes, maxFixes, moreFixes) }
 
 // backfillProblems returns the errors of backfills, ignoring any backfill that a newer backfill of
 // the same table has replaced. The errors of one pipeline are merged, because they usually have the
