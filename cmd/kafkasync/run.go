@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/node"
 	"github.com/kafkasync/kafkasync/internal/control/reload"
 	"github.com/kafkasync/kafkasync/internal/control/worker"
+	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 )
 
 func newRunCmd() *cobra.Command {
@@ -49,7 +50,10 @@ The only output is the log, on standard error.`,
   kafkasync run --node a
   KAFKASYNC_NODE=a kafkasync run`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return r.run(cmd) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			cmd.SetContext(lockout.WithRecord(cmd.Context()))
+			return r.run(cmd)
+		},
 	}
 
 	r.addFlags(cmd)

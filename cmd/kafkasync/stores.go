@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/reload"
 	"github.com/kafkasync/kafkasync/internal/control/worker"
+	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 )
 
 func newRunStoresCmd() *cobra.Command {
@@ -31,7 +32,10 @@ refer to.`,
 		Example: `  kafkasync stores
   kafkasync stores -c /etc/kafkasync.yaml --log-format json`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runStores(cmd, &flags, supervised, ephemeralDir) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			cmd.SetContext(lockout.WithRecord(cmd.Context()))
+			return runStores(cmd, &flags, supervised, ephemeralDir)
+		},
 	}
 
 	flags.addFlags(cmd)

@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/textfile"
@@ -75,7 +76,8 @@ func newClient(cfg Config) (*client, error) {
 		}
 		transport.TLSClientConfig = &tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}
 	}
-	options = append(options, sr.HTTPClient(&http.Client{Transport: redial.NewTransport(transport), Timeout: requestTimeout}))
+	spaced := &lockout.Transport{Next: redial.NewTransport(transport)}
+	options = append(options, sr.HTTPClient(&http.Client{Transport: spaced, Timeout: requestTimeout}))
 
 	api, err := sr.NewClient(options...)
 	if err != nil {

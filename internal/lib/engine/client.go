@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
@@ -56,7 +57,7 @@ func NewHTTPClient(trusted *tls.Config) *http.Client {
 	// After a 301 or 302, net/http repeats a PUT as a GET, whose response would look like a deleted
 	// index.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &http.Client{Transport: redial.NewTransport(proxy.Use(transport)), CheckRedirect: noRedirect}
+	return &http.Client{Transport: &lockout.Transport{Next: redial.NewTransport(proxy.Use(transport))}, CheckRedirect: noRedirect}
 }
 
 // Path returns the path of a request about an index or an alias.

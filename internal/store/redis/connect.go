@@ -8,6 +8,7 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 )
 
@@ -15,8 +16,20 @@ import (
 func newClient(options *goredis.Options, epochs *redial.Epoch) *goredis.Client {
 	options.OnConnect = rejectReplica
 	client := goredis.NewClient(options)
-	client.AddHook(&redialHook{epochs})
+	client.AddHook(&redialHook{epochs, loginOf(options)})
 	return client
+}
+
+func loginOf(options *goredis.Options) lockout.Login {
+	return lockout.Login{
+		Server: options.Addr,
+		Identity: func() string {
+			user, password := options.CredentialsProvider()
+			return user + "\x00" + password
+		},
+		IsRefusal: func(err error) bool { return goredis.HasErrorPrefix(err, "WRONGPASS") },
+		MaxPause:  lockout.MaxPause,
+	}
 }
 
 // rejectReplica fails on a read-only replica. A replica lacks the latest writes, which would look
@@ -41,7 +54,10 @@ var (
 // one by one. So an expired connection refuses to write, which makes go-redis discard it, and the
 // hook repeats the command. Redis has not run it, unless it is part of a pipeline: pipelines must
 // be idempotent.
-type redialHook struct{ epochs *redial.Epoch }
+type redialHook struct {
+	epochs *redial.Epoch
+	login  lockout.Login
+}
 
 func (h *redialHook) DialHook(dial goredis.DialHook) goredis.DialHook {
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -64,20 +80,31 @@ func (h *redialHook) DialHook(dial goredis.DialHook) goredis.DialHook {
 
 func (h *redialHook) ProcessHook(send goredis.ProcessHook) goredis.ProcessHook {
 	return func(ctx context.Context, cmd goredis.Cmder) error {
-		return h.repeat(func() error { return send(ctx, cmd) })
+		return h.repeat(ctx, func(ctx context.Context) error { return send(ctx, cmd) })
 	}
 }
 
 func (h *redialHook) ProcessPipelineHook(send goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
 	return func(ctx context.Context, cmds []goredis.Cmder) error {
-		return h.repeat(func() error { return send(ctx, cmds) })
+		sent := false
+		err := h.repeat(ctx, func(ctx context.Context) error {
+			sent = true
+			return send(ctx, cmds)
+		})
+
+		if !sent { // callers read the results of the commands
+			for _, cmd := range cmds {
+				cmd.SetErr(err)
+			}
+		}
+		return err
 	}
 }
 
-func (h *redialHook) repeat(send func() error) (err error) {
+func (h *redialHook) repeat(ctx context.Context, send func(context.Context) error) (err error) {
 	epoch := h.epochs.Current()
 	for range connections + redial.Attempts {
-		if err = send(); !errors.Is(err, errExpired) && !errors.Is(err, errReplica) {
+		if err = h.login.Try(ctx, send); !errors.Is(err, errExpired) && !errors.Is(err, errReplica) {
 			break
 		}
 	}

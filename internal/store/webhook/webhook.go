@@ -20,6 +20,7 @@ import (
 	"unicode"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
@@ -93,7 +94,7 @@ func New(cfg Config, name string) (target.Target, error) {
 		token:  token,
 		store:  name,
 		host:   u.Host,
-		client: &http.Client{Transport: redial.NewTransport(transport), CheckRedirect: noRedirect},
+		client: &http.Client{Transport: &lockout.Transport{Next: redial.NewTransport(transport), Realm: u.Path}, CheckRedirect: noRedirect},
 		slots:  make(chan struct{}, connections),
 	}}, nil
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -235,7 +236,8 @@ func parseURLQuery(query string) (map[string]string, error) {
 // tlsSettings holds the TLS parameters of the URL.
 type tlsSettings struct {
 	mode        tlsMode
-	roots       *x509.CertPool // nil uses the system's CAs
+	roots       *x509.CertPool    // nil uses the system's CAs
+	rootsDigest [sha256.Size]byte // of the file
 	clientCerts []tls.Certificate
 }
 
@@ -270,6 +272,7 @@ func parseTLSSettings(settings map[string]string) (s tlsSettings, err error) {
 			return s, fmt.Errorf("reading ssl-ca: %w", err)
 		}
 
+		s.rootsDigest = sha256.Sum256(text)
 		s.roots = x509.NewCertPool()
 		if !s.roots.AppendCertsFromPEM(text) {
 			return s, fmt.Errorf("ssl-ca: there is no certificate in %s", path)

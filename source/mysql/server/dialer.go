@@ -225,9 +225,18 @@ func (d *Dialer) Authenticate(ctx context.Context, host string) (*Session, error
 	return c, nil
 }
 
-// dial connects and authenticates. go-mysql ignores ctx during the handshake, so dial closes the
+// dial is logIn, but may repeat a recent refusal instead.
+func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (c *Session, _ error) {
+	err := d.spaceOutRefusals(ctx, host, func() (err error) {
+		c, err = d.logIn(ctx, host, secure, wrap)
+		return err
+	})
+	return c, err
+}
+
+// logIn connects and authenticates. go-mysql ignores ctx during the handshake, so logIn closes the
 // connection itself if ctx is canceled.
-func (d *Dialer) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*Session, error) {
+func (d *Dialer) logIn(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*Session, error) {
 	password, err := d.address.passwordFor(ctx, host)
 	if err != nil {
 		return nil, err

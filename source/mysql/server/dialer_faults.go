@@ -22,9 +22,15 @@ import (
 func (d *Dialer) classifyConnectError(err error, host string) error {
 	return faults.Classify(err, "connecting to "+host, func(err error) (*kafkasync.Fault, error) {
 		for _, find := range []func(error) *kafkasync.Fault{d.authFault, d.tlsFault, d.networkFault} {
-			if fault := find(err); fault != nil {
-				return fault, err
+			fault := find(err)
+			if fault == nil {
+				continue
 			}
+
+			if d.tlsFault(err) != nil || isPluginRefused(err) {
+				fault.Fix += retriesRarely
+			}
+			return fault, err
 		}
 
 		return faultAndCauseOf(err)

@@ -78,7 +78,7 @@ func login(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	ctx, done := dialOnce(ctx, &conn.Config)
 	defer done()
 
-	c, err := retryOnConnReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
+	c, err := spaceOutRefusals(ctx, &conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
 	if err != nil {
 		return nil, withCertificateReloadError(Classify(err, "connecting to the database"), reloadErr)
 	}
@@ -134,7 +134,7 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config) (*pgconn.PgConn,
 	ctx, done := dialOnce(ctx, conn)
 	defer done()
 
-	c, err := retryOnConnReset(conn, func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, conn) })
+	c, err := spaceOutRefusals(ctx, conn, func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, conn) })
 	if err != nil {
 		return nil, Classify(err, doing)
 	}
