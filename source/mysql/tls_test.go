@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"crypto/x509"
 	"encoding/pem"
+	"fmt"
 	"math/big"
 	"net"
 	"net/url"
@@ -19,6 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	mysqlserver "github.com/kafkasync/kafkasync/source/mysql/server"
@@ -156,6 +158,38 @@ func TestConnect_ReportsServerWithoutTLS(t *testing.T) {
 		_, err := newSource(t, cfg, sourcetest.Selector{}).PrepareFirstStart(t.Context(), sourcetest.NewState())
 		wantFault(t, err, kafkasync.Wait, "does not accept TLS", "tls=disabled")
 	})
+}
+
+func TestConnect_SharesRefusalsAmongSources(t *testing.T) {
+	tier.Set(t, tier.MySQL)
+	t.Parallel()
+
+	for name, edit := range map[string]func(url string, i int) string{
+		"TLS": func(url string, i int) string {
+			return strings.Replace(url, "root@", fmt.Sprint("user", i, "@"), 1) + "?tls=required"
+		},
+		"password": func(url string, _ int) string { return strings.Replace(url, "root@", "root:wrong@", 1) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			server := devtest.MariaDB(t)
+			ctx := lockout.WithRecord(t.Context())
+			causes := map[error]bool{}
+
+			const sources = 30
+			for i := range sources {
+				cfg := mysql.Config{Flavour: server.Flavour(), URL: edit(server.URL(""), i), ServerID: 7400}
+				_, err := newSource(t, cfg, sourcetest.Selector{}).PrepareFirstStart(ctx, sourcetest.NewState())
+				wantFault(t, err, kafkasync.Wait, "the server", "")
+
+				_, fault := kafkasync.FaultOf(err)
+				causes[fault.Err] = true // each attempt that reaches the server has its own
+			}
+
+			if len(causes) > sources/3 {
+				t.Errorf("got %d attempts of %d sources, want most of them to repeat an earlier refusal", len(causes), sources)
+			}
+		})
+	}
 }
 
 func TestConfig_ValidatesURLs(t *testing.T) {
