@@ -4,13 +4,11 @@ import (
 	"fmt"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // mediaSchema has a table without a primary key, whose index has another order than its columns.
@@ -77,15 +75,8 @@ func TestDefaultKey_OtherIndexResendsTable(t *testing.T) {
 
 	db.run(t, "ALTER TABLE media REPLICA IDENTITY USING INDEX media_code", "DELETE FROM media")
 	p.wantLines(t, "public.media c project=7 id=1", "public.media d code=3 id=1")
-	p.readUntilGap(t, "public.media")
-}
-
-// readUntilGap reads the stream, because a migration is judged only once the stream has passed it.
-func (p *streamRecorder) readUntilGap(t *testing.T, table string) {
-	t.Helper()
-	p.readUntil(t, func() bool {
-		return slices.ContainsFunc(p.memory.Gaps(), func(g source.Gap) bool { return g.Table == table })
-	})
+	awaitVerdicts(t, db, p)
+	awaitGap(t, p.memory, "public.media")
 }
 
 func TestManual_RecipeLetsUneditedMigrationPass(t *testing.T) {
@@ -111,7 +102,10 @@ func TestManual_RecipeLetsUneditedMigrationPass(t *testing.T) {
 		t.Fatalf("got %v from the migration, want the error that the manual quotes", err)
 	}
 
-	db.run(t, steps[0], migration, steps[1], "INSERT INTO reports VALUES (2, 1)")
-	p.readUntilGap(t, "public.reports")
-	p.readUntil(t, func() bool { return slices.Contains(p.lines, "public.reports c id=2") })
+	db.run(t, steps[0], migration, steps[1])
+	awaitVerdicts(t, db, p)
+	awaitGap(t, p.memory, "public.reports")
+
+	db.run(t, "INSERT INTO reports VALUES (2, 1)")
+	p.wantLines(t, "public.reports c id=2")
 }
