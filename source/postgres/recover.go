@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
 
-// RecoverFromLogLoss implements source.Repairable. It never drops a readable slot. If the slot's
+// RecoverFromLogLoss implements source.Repairable. It never drops a slot that it can read. If its
 // position differs from the pipeline's, as after a failover or a restore, streaming resumes at the
 // slot's position. If the slot's WAL cannot be decoded, the slot is advanced to the end of the WAL.
 //
@@ -63,6 +63,14 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 
+	former, err := s.slot.FindFormer(ctx, conn, memory, p.Checkpoint, head.System)
+	if err != nil {
+		return "", err
+	}
+	if former != nil && former.Name == s.slot.Name {
+		slotState = nil
+	}
+
 	if slotState != nil {
 		if err := s.slot.RequireCompatible(slotState); err != nil {
 			return "", err
@@ -84,18 +92,27 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		}
 	}
 
-	if err := s.slot.Drop(ctx, conn); err != nil {
+	if err := s.setup.makeRoomForSlot(ctx, conn, former, memory, head.System); err != nil {
 		return "", err
 	}
 	if head.Timeline > p.Checkpoint.Timeline {
 		s.failover.noteFormerPrimary()
 	}
 
-	if err := s.slot.Claim(ctx, memory, head.System); err != nil {
-		return "", err
-	}
 	head.LSN, err = s.slot.Create(ctx, conn, replication)
 	return head.Encode(), err
+}
+
+// makeRoomForSlot drops the pipeline's slots, and claims the configured name. The claim comes last,
+// because it replaces the name of the former slot.
+func (s *setup) makeRoomForSlot(ctx context.Context, conn *pgx.Conn, former *slot.State, memory source.PipelineState, system string) error {
+	if err := s.slot.DropFormer(ctx, conn, former); err != nil {
+		return err
+	}
+	if err := s.slot.Drop(ctx, conn); err != nil {
+		return err
+	}
+	return s.slot.Claim(ctx, memory, system)
 }
 
 // findResumeLSNOnExistingSlot returns the LSN at which to resume on a slot that has not been

@@ -160,3 +160,61 @@ func TestFirstStart_AdoptsOnlyUnreadSlotThatPatroniMadeForIt(t *testing.T) {
 		t.Errorf("got %q and %v from the drop, want advice on Patroni", left, err)
 	}
 }
+
+func TestRecover_DropsFormerSlotUnlessAnotherProgramHasReadIt(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+
+	const schema = "CREATE TABLE t (id int PRIMARY KEY)"
+	wanted := columns{"public.t": nil}
+
+	for name, tt := range map[string]struct {
+		otherDatabase, isRead bool
+		suffix                string // of the configured slot
+	}{
+		"another name":                  {suffix: "_new"},
+		"another database":              {otherDatabase: true},
+		"another name and database":     {otherDatabase: true, suffix: "_new"},
+		"read, and another name":        {isRead: true, suffix: "_new"},
+		"read, and in another database": {isRead: true, otherDatabase: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			db := newDatabase(t, schema)
+			former := db.conn.Config().Database
+			_, memory, head := db.prepareFirstStart(t, wanted)
+			if tt.isRead {
+				db.run(t, "INSERT INTO t VALUES (1)", "SELECT pg_replication_slot_advance('"+former+"', pg_current_wal_lsn())")
+			}
+
+			now := db
+			if tt.otherDatabase {
+				now = newDatabase(t, schema)
+			}
+			s, _ := sourceWithLog(t, now.url, former+tt.suffix, wanted)
+			_, err := s.Open(t.Context(), head, memory.AfterPipelineRestart())
+			if !strings.Contains(fmt.Sprint(err), "kafkasync recover shop --new-slot") {
+				t.Errorf("got %v, want the advice to recover", err)
+			}
+
+			_, err = s.RecoverFromLogLoss(t.Context(), head, head, memory.AfterPipelineRestart())
+			if wantRefusal := tt.isRead && tt.suffix == ""; (err != nil) != wantRefusal {
+				t.Errorf("got %v from the recovery, want a refusal: %t", err, wantRefusal)
+			}
+
+			left := query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = database AND database = current_database()")
+			if got := left == "1"; got != tt.isRead {
+				t.Errorf("got %s former slots, want one: %t", left, tt.isRead)
+			}
+		})
+	}
+}
+
+func TestCheck_NamesFormerSlotInAnotherDatabase(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	p := newCheckFixture(t, sharedDatabase(t))
+	p.options.Pipelines = []string{p.database}
+
+	newDatabase(t, "SELECT pg_create_logical_replication_slot('kafkasync_"+p.database+"', 'pgoutput')")
+	p.requireProblem(t, kafkasync.SeverityWarning, "P30", "slot kafkasync_"+p.database+" is inactive")
+}

@@ -232,8 +232,22 @@ func checkInactiveSlots(ctx context.Context, c *checker) {
 		return
 	}
 
-	const why = "the server retains WAL for the slot until the slot is read or dropped, and the disk may fill up"
+	elsewhere, err := c.own.InactiveElsewhere(ctx, c.conn)
+	if c.failed(finding.InactiveSlots, err) {
+		return
+	}
+
+	// Most slots of other databases belong to other installations, whose own checks report them.
 	var others []string
+	for _, name := range elsewhere {
+		if slices.Contains(c.opts.Pipelines, strings.TrimPrefix(name, slot.DefaultName(""))) {
+			names = append(names, name)
+		} else {
+			others = append(others, name+" (of another database)")
+		}
+	}
+
+	const why = "the server retains WAL for the slot until the slot is read or dropped, and the disk may fill up"
 	for _, name := range names {
 		pipeline, ours := strings.CutPrefix(name, slot.DefaultName(""))
 		if !ours {

@@ -132,8 +132,12 @@ func (s *Slot) Drop(ctx context.Context, conn *pgx.Conn) error {
 		return slot.InUseFault("")
 	}
 
-	_, err = conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND active_pid IS NULL", slot.Name)
-	return server.Classify(err, "dropping slot "+slot.Name)
+	return dropIfInactive(ctx, conn, slot.Name)
+}
+
+func dropIfInactive(ctx context.Context, conn *pgx.Conn, name string) error {
+	_, err := conn.Exec(ctx, "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = $1 AND active_pid IS NULL", name)
+	return server.Classify(err, "dropping slot "+name)
 }
 
 // WasFoundByLastDrop reports whether the slot existed at the last call of Drop.

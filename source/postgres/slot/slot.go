@@ -4,6 +4,7 @@
 // slot.go finds the slot, owner.go decides whether it is the pipeline's own, and evict.go frees it
 // of an earlier run. continuity.go decides whether reading can resume from it, as after a failover.
 // watch.go warns before the slot is lost, and hosts.go looks for copies left on former primaries.
+// former.go finds a slot that the pipeline has left behind on its own server.
 package slot
 
 import (
@@ -95,21 +96,25 @@ type State struct {
 
 // RequireCompatible rejects a slot of another plugin or database. Slot names are shared by all
 // databases of a server, so the slot may belong to another kafkasync instance. The fix therefore
-// does not suggest dropping it, which would lose that instance's changes.
+// has no statement that drops it: recover drops only the pipeline's own slot.
 func (s *Slot) RequireCompatible(slot *State) *kafkasync.Fault {
 	var what string
+	fix := server.FixOtherSlot
+
 	switch {
 	case slot.Plugin == "":
 		what = "is a physical slot, not a logical slot"
 	case slot.Database != s.database:
 		what = "belongs to database " + slot.Database + ", not to " + s.database
+		fix = "if this pipeline has read the slot, restore the database in source.postgres.url; or, if the databases have swapped names, " +
+			"drop the slot and start anew: kafkasync recover " + faults.Pipeline + " --new-slot\nif the slot is another installation's, " + fix
 	case slot.Plugin != "pgoutput":
 		what = "uses the output plugin " + slot.Plugin + ", but kafkasync requires pgoutput"
 	default:
 		return nil
 	}
 
-	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: server.FixOtherSlot}
+	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: fix}
 }
 
 // RequireTwoPhaseDisabled rejects a two_phase slot, which sends prepared transactions even to a
@@ -176,10 +181,15 @@ func (s *State) WhyUnreadable() string {
 
 // RequireUsable rejects a slot that cannot be read.
 func (s *Slot) RequireUsable(slot *State) error {
+	// This comes first, or an invalidated slot would let a wrong URL start an automatic recovery.
+	if fault := s.RequireCompatible(slot); fault != nil {
+		return fault
+	}
+
 	if err := slot.RequireNotInvalidated(); err != nil {
 		return err
 	}
-	return server.FirstFault(s.RequireCompatible(slot), slot.RequireTwoPhaseDisabled())
+	return server.FirstFault(slot.RequireTwoPhaseDisabled())
 }
 
 // RequireNotInvalidated rejects a slot that was invalidated.
