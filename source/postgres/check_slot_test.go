@@ -307,3 +307,12 @@ func statementInComment(t *testing.T, fix string) string {
 	}
 	return fix[strings.LastIndex(fix, ": ")+2:]
 }
+
+func TestCheck_WarnsOfSlotThatGetsHeartbeats(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	p := newCheckFixture(t, sharedDatabase(t))
+
+	p.runSQL(t, "SELECT pg_create_logical_replication_slot('"+p.database+"_other', 'test_decoding');")
+	p.requireProblem(t, kafkasync.SeverityWarning, "P26", "test_decoding: "+p.database+"_other")
+}

@@ -124,6 +124,7 @@ func (c *checker) run(ctx context.Context) {
 
 	checkDecodingSpill(ctx, c)
 	checkHeartbeatDelivery(ctx, c)
+	checkOtherReadersOfHeartbeats(ctx, c)
 
 	checkOpenTransactions(ctx, c)
 	checkInactiveSlots(ctx, c)

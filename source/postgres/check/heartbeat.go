@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
@@ -67,6 +68,20 @@ func checkDecodingSpill(ctx context.Context, c *checker) {
 
 	c.Okf(finding.DecodingSpill,
 		"logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, slot.FormatBytes(spilled), slot.FormatBytes(total))
+}
+
+// checkOtherReadersOfHeartbeats warns of the slots that PGSync may read. test_decoding sends every
+// logical message, whereas the readers of pgoutput have to ask for them.
+func checkOtherReadersOfHeartbeats(ctx context.Context, c *checker) {
+	names, err := server.Collect(ctx, c.conn, pgx.RowTo[string],
+		"SELECT slot_name FROM pg_replication_slots WHERE plugin = 'test_decoding' AND database = current_database() ORDER BY 1")
+	if c.failed(finding.Heartbeat, server.Classify(err, "listing the slots of other programs")) || len(names) == 0 {
+		return
+	}
+
+	c.Warnf(finding.Heartbeat, "PGSync before 7.1 crashes at the first heartbeat, and again at each start, even after kafkasync has stopped",
+		"if PGSync reads such a slot, upgrade it to 7.1 or later before you start kafkasync; another reader must ignore logical messages",
+		"kafkasync's heartbeats also reach the slots with the plugin test_decoding: %s", findings.JoinNames(names))
 }
 
 const missingEmitPrivilegeSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
