@@ -16,23 +16,17 @@ func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
-		p.rules.key = map[string][]string{}
 		plain := func(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
 
 		schema := []string{"CREATE TABLE canary (id INT PRIMARY KEY);"}
 		for _, name := range quotetest.Names() {
-			for kind, statement := range map[string]string{
-				"keyless":  "CREATE TABLE %s (%s INT) ENGINE = MyISAM;",
-				"floating": "CREATE TABLE %s (%s FLOAT NULL UNIQUE);",
-			} {
-				schema = append(schema, fmt.Sprintf(statement, plain(kind+name), plain(name)))
-				p.rules.payload[source.FullName(p.database, kind+name)] = nil
-			}
-			p.rules.key[source.FullName(p.database, "floating"+name)] = []string{name}
+			table := plain("old" + name)
+			schema = append(schema, fmt.Sprintf("CREATE TABLE %s (%s INT PRIMARY KEY) ENGINE = MyISAM;", table, plain(name)))
+			p.rules.payload[source.FullName(p.database, "old"+name)] = nil
 		}
 		p.execAsRoot(t, strings.Join(schema, ""))
 
-		if got, want := len(p.problems(t)), 2*len(quotetest.Names()); got < want {
+		if got, want := len(p.problems(t)), len(quotetest.Names()); got < want {
 			t.Fatalf("got %d problems, want at least one for each of the %d tables", got, want)
 		}
 

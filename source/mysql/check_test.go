@@ -220,7 +220,7 @@ func TestCheck_ListsPassedChecks(t *testing.T) {
 
 		want := []string{
 			"M02", "M01", "M26", "M28", "M29", "M03", "M04", "M06", "M09", "M35", "M08", "M13", "M11", "M10", "M25", "M31",
-			"T01", "T02", "M20", "T03", "M21", "M22", "M05", "M07", "M23", "M32", "M15", "M16", "M18", "M19",
+			"T01", "T02", "M20", "T03", "M21", "M05", "M07", "M23", "M22", "M32", "M15", "M16", "M18", "M19",
 		}
 		if server.Flavour() == mysql.MariaDB {
 			for mine, other := range map[string]string{"M06": "R02", "M08": "R03", "M23": "R09"} {
@@ -307,12 +307,14 @@ func TestCheck_SuggestedSQLResolvesTableProblem(t *testing.T) {
 			},
 			{
 				name: "no key", cause: "CREATE TABLE keyless (ID INT)", rules: capture("keyless"),
-				severity: fails, id: "T03", what: "keyless has no key",
+				severity: fails, id: "T03", what: "keyless has no primary key",
+				fix: "ALTER TABLE keyless MODIFY ID INT NOT NULL UNIQUE",
 			},
 			{
 				name: "a virtual key", only: mysql.MySQL,
 				cause: "CREATE TABLE computed (a INT, v INT AS (a + 1) VIRTUAL NOT NULL UNIQUE)",
-				rules: capture("computed"), severity: fails, id: "T03", what: "computed has no key",
+				rules: capture("computed"), severity: fails, id: "T03", what: "computed has no primary key",
+				fix: "ALTER TABLE computed ADD COLUMN id INT PRIMARY KEY",
 			},
 			{
 				name: "a column that is not there", rules: capture("products", "title"),
@@ -322,6 +324,7 @@ func TestCheck_SuggestedSQLResolvesTableProblem(t *testing.T) {
 			{
 				name: "a key that may be NULL", cause: "CREATE TABLE nullable (a INT, b INT PRIMARY KEY)",
 				rules: capture("nullable"), severity: fails, id: "M21", what: "may be NULL",
+				fix: "ALTER TABLE nullable MODIFY a INT NOT NULL",
 			},
 			{
 				name: "MyISAM", cause: "CREATE TABLE old (a INT PRIMARY KEY) ENGINE=MyISAM",
@@ -334,11 +337,13 @@ func TestCheck_SuggestedSQLResolvesTableProblem(t *testing.T) {
 			{
 				name:  "a key that ignores case",
 				cause: "CREATE TABLE folded (a VARCHAR(20) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci PRIMARY KEY)",
-				rules: capture("folded"), severity: warns, id: "M22", what: "utf8mb4_general_ci",
+				rules: capture("folded"), severity: warns, id: "M22", what: "case-insensitive",
+				fix: "ALTER TABLE folded MODIFY a VARBINARY(20)",
 			},
 			{
 				name: "a floating key", cause: "CREATE TABLE floating (a FLOAT PRIMARY KEY)",
 				rules: capture("floating"), severity: warns, id: "M22", what: "float",
+				fix: "ALTER TABLE floating MODIFY a DOUBLE",
 			},
 			{
 				name: "a compressed column", only: mysql.MariaDB,

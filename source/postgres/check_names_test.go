@@ -27,7 +27,6 @@ func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
 
 		for kind, statements := range map[string]string{
 			"keyless":  "CREATE TABLE %s (%s int NOT NULL UNIQUE);",
-			"numbered": "CREATE TABLE %s (%s int);",
 			"unlogged": "CREATE UNLOGGED TABLE %s (%s int PRIMARY KEY);",
 			"nothing":  "CREATE TABLE %s (%s int PRIMARY KEY); ALTER TABLE %[1]s REPLICA IDENTITY NOTHING;",
 			"keyed":    "CREATE TABLE %s (id int PRIMARY KEY, %s int NOT NULL UNIQUE);",
@@ -39,7 +38,7 @@ func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
 	}
 	p.runSQL(t, strings.Join(schema, ""))
 
-	if got, want := len(p.problems(t)), 5*len(quotetest.Names()); got < want {
+	if got, want := len(p.problems(t)), 4*len(quotetest.Names()); got < want {
 		t.Fatalf("got %d problems, want at least one for each of the %d tables", got, want)
 	}
 

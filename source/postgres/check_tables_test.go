@@ -150,11 +150,10 @@ func TestCheck_ReportsEachTableMisconfigurationOnlyOnce(t *testing.T) {
 			captured,
 			[]string{"T03"},
 		},
-		// Adding a primary key would not change the replica identity NOTHING, so both are reported.
 		{
 			"a table without a key, and of identity NOTHING",
 			notes + "ALTER TABLE notes REPLICA IDENTITY NOTHING;", captured,
-			[]string{"P11", "T03"},
+			[]string{"T03"},
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -189,14 +188,14 @@ func TestCheck_ExplainsConsequenceOfEachTableProblem(t *testing.T) {
 
 	p.runSQL(t, "CREATE TABLE notes (a int NOT NULL, b text);")
 	p.rules.payload["public.notes"] = nil
-	wantWhy("notes has no key", "not published until this is fixed")
+	wantWhy("notes has no primary key", "not published until this is fixed")
 
 	p.createSlot(t)
 	p.rules.payload["public.products"] = []string{"title"}
 	wantWhy("no column title", "stops at the next change to the table")
 
 	p.runSQL(t, "ALTER PUBLICATION shop ADD TABLE notes;")
-	wantWhy("notes has no key", "the application's UPDATE and DELETE statements fail")
+	wantWhy("notes has no primary key", "the application's UPDATE and DELETE statements fail")
 }
 
 func TestCheck_PluralizesTableCount(t *testing.T) {

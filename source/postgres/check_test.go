@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
@@ -210,7 +211,7 @@ func TestCheck_ListsPassedChecks(t *testing.T) {
 
 	want := []string{
 		"P01", "P06", "P04", "P05", "P02", "P28", "P03", "P24", "P20", "P29",
-		"T01", "T02", "T03", "P11", "P12", "P13", "P14", "P07", "P15", "P26", "P27", "P30", "P31", "P38",
+		"T01", "T02", "P07", "T03", "P11", "P12", "P13", "P14", "P15", "P26", "P27", "P30", "P31", "P38",
 	}
 	if devtest.DefaultPostgresVersion() >= "18" {
 		want = slices.Insert(want, slices.Index(want, "P29"), "P21")
@@ -440,7 +441,7 @@ func TestCheck_SuggestedFixesResolveDatabaseProblems(t *testing.T) {
 func TestCheck_ReportsErrorAndRemedyForEachMisconfiguredTable(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.runSQL(t, "CREATE TABLE notes (a int NOT NULL, b text); CREATE TABLE tags (id int PRIMARY KEY, name text NOT NULL UNIQUE); "+
+	p.runSQL(t, "CREATE TABLE notes (a int NOT NULL UNIQUE, b text); CREATE TABLE tags (id int PRIMARY KEY, name text NOT NULL UNIQUE); "+
 		"CREATE UNLOGGED TABLE cache (id int PRIMARY KEY);")
 
 	router, err := route.New("shop", []route.Rule{
@@ -462,19 +463,19 @@ func TestCheck_ReportsErrorAndRemedyForEachMisconfiguredTable(t *testing.T) {
 
 	want := []string{
 		"T01 there is no table public.prodcuts in database " + p.database + ` -> set match: public.products in the table rule, or create the table public.prodcuts`,
-		`P14 public.cache cannot be published: it is an unlogged table -> ` +
-			`ALTER TABLE "public"."cache" SET LOGGED; -- writes the whole table to the WAL once; or set skip: true in a rule for the table`,
-		`T03 public.notes has no primary key, and its rule in the config file (match: public.*) specifies no key columns -> ` +
-			`ALTER TABLE "public"."notes" ADD COLUMN "id" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; ` +
-			`-- rewrites the table; or, in the table's rule, list columns that identify a row under key, or set skip: true`,
-		`T03 public.products has no column "title", which its table rule (match: public.products) refers to -> ` +
-			`correct key:, payload:, touches: or changed: in the table rule; the table's columns are id, name, on_stock, price`,
-		`P12 public.tags cannot be published: its replica identity lacks name -> ` +
-			`ALTER TABLE "public"."tags" REPLICA IDENTITY FULL; -- writes the full old row to the WAL`,
 		// Without public.cache: the server would refuse the statement with an unlogged table.
 		"P07 publication shop does not exist, and role " + p.role + ` is not allowed to create it: the role does not own public.tags -> ` +
 			`CREATE PUBLICATION "shop" FOR TABLE ONLY "public"."products", ONLY "public"."tags" ` +
 			`WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true); -- run this as a superuser, or as a role that owns the tables and has CREATE on the database`,
+		`P14 public.cache cannot be published: it is an unlogged table -> ` +
+			faults.AdviseSkipping(router, "public.cache", "make it logged (ALTER TABLE ... SET LOGGED), which writes it to the WAL once"),
+		`T03 public.notes has no primary key, and its unique index is not its replica identity -> ` +
+			`BEGIN; ALTER TABLE "public"."notes" REPLICA IDENTITY USING INDEX "notes_a_key"; ALTER PUBLICATION "shop" ADD TABLE ONLY "public"."notes"; COMMIT; ` +
+			`-- adds no key, column or index; or set skip: true in a rule for the table`,
+		`T03 public.products has no column "title", which its table rule (match: public.products) refers to -> ` +
+			`correct key:, payload:, touches: or changed: in the table rule; the table's columns are id, name, on_stock, price`,
+		`P12 public.tags cannot be published: its replica identity lacks name -> ` +
+			`ALTER TABLE "public"."tags" REPLICA IDENTITY FULL; -- writes the full old row to the WAL`,
 	}
 
 	if !slices.Equal(got, want) {

@@ -42,7 +42,7 @@ func TestDefaultKey_IsReplicaIdentityIndexUnlessRuleHasKey(t *testing.T) {
 			p := db.startStream(t, router)
 
 			db.run(t, "INSERT INTO media VALUES (1, 7, 0)", "DELETE FROM media")
-			p.wantLines(t, "public.media c "+tt.want, "public.media d "+tt.want)
+			p.wantLines(t, "public.media c "+tt.want, "public.media d <- "+tt.want)
 
 			described, err := db.newSource(t, router).Describe(t.Context(), []string{"public.media"})
 			must(t, err)
@@ -74,7 +74,7 @@ func TestDefaultKey_OtherIndexResendsTable(t *testing.T) {
 	p.wantLines(t, "public.media c project=7 id=1")
 
 	db.run(t, "ALTER TABLE media REPLICA IDENTITY USING INDEX media_code", "DELETE FROM media")
-	p.wantLines(t, "public.media c project=7 id=1", "public.media d code=3 id=1")
+	p.wantLines(t, "public.media c project=7 id=1", "public.media d <- code=3 id=1")
 	awaitVerdicts(t, db, p)
 	awaitGap(t, p.memory, "public.media")
 }

@@ -49,7 +49,7 @@ func TestMergeByCause_PrintsEachCauseAndAllSkipRulesOnce(t *testing.T) {
 	want := []string{
 		"T03 s.a has no key\nlikewise: s.named, s.old log\n" +
 			"to skip what cannot be published, put these rules first under the pipeline's tables, and restart:\n" +
-			"  - {match: s.a, skip: true}\n  - {match: s.cache, skip: true}\n  - {match: \"s.old log\", skip: true}\n" +
+			"  - {match: s.a, skip: true}\n  - {match: s.cache, skip: true}\n  - {match: 's.old log', skip: true}\n" +
 			"or, to publish a table: add a key",
 		"P14 s.cache is unlogged\nuse the skip rules above\nor, to publish a table: log it",
 		"T03 s.t0 has an index\n" + likewise +

@@ -117,8 +117,10 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 			add(finding.TableKind, h, "it is an unlogged table", adviseLogging(pb.selector, t, h))
 		}
 
-		// The advice for a missing key covers the replica identity.
-		if why := h.ReplicaIdentityProblem(); why != "" && keyless == nil {
+		// The advice for a missing key covers the replica identity, but skipping a table that is
+		// published already would leave its updates failing.
+		isCovered := keyless != nil && (keyless.SQL != "" || !p.IncludesTable(t))
+		if why := h.ReplicaIdentityProblem(); why != "" && !isCovered {
 			add(finding.ReplicaIdentity, h,
 				"adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, p.adviseHowToUnblockUpdates(h))
 		}
