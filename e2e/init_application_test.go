@@ -45,7 +45,7 @@ func applicationSchema() string {
 	return strings.Join(statements, "; ")
 }
 
-// pasted holds what a user copies from the output of a command.
+// pasted holds the fixes of tables that a user copies from the output of a command.
 type pasted struct{ statements, rules []string }
 
 func copyFrom(output string) pasted {
@@ -55,7 +55,7 @@ func copyFrom(output string) pasted {
 		}
 		return all
 	}
-	return pasted{find(`(?m)^ +(?:to fix: )?((?:ALTER|BEGIN;|CREATE|GRANT) .*;)(?: -- .*)?$`), find(`(?m)^ +(- \{match: .*\})$`)}
+	return pasted{find(`(?m)^ +(?:to fix: )?((?:ALTER TABLE|BEGIN;|CREATE) .*;)(?: -- .*)?$`), find(`(?m)^ +(- \{match: .*\})$`)}
 }
 
 // inTerminal returns the output of check without the passed checks, which a terminal only counts.

@@ -150,8 +150,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 				}
 			})},
 			"43 tables of pipeline shop are not fully published: for example: a: no right | " +
-				"repair a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n" +
-				"-- and 2 more, which will be listed once you have run the statements above",
+				"repair a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n19\n20",
 			1, false,
 		},
 		{
