@@ -34,8 +34,8 @@ and calls the embedding provider.
 
 In a terminal, errors, warnings and hints come first, each with its fix, and the passed
 checks are summarized. With --all, or if the output is piped, every check is listed, and
-warnings and errors come last. Tables with the same problem share one finding, which lists
-them all with --all. With --json, each table has its own.
+warnings and errors come last. Tables or topics with the same problem share one finding,
+which lists them all with --all. With --json, each has its own.
 
 For /etc/kafkasync/kafkasync.yaml, the command also reads /etc/kafkasync/environment, and
 checks that the systemd units have the files and variables that the config file needs.

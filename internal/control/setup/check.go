@@ -60,7 +60,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		wanted.add(p.Name, found)
 	}
 
-	ofKafka := inPipeline("", append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all)...))
+	ofKafka := aboutTopics(wanted.all, append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all)...))
 	return slices.Concat(findings, ofKafka, delayerFindings(running), checkStores(ctx, cfg, running), storeLagFindings(running)), nil
 }
 

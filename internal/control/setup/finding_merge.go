@@ -56,8 +56,8 @@ func (all tableSet) nameAtStart(words []string) (name string, n int) {
 	return "", 0
 }
 
-// MergeByCause returns the findings with one for all tables of a pipeline that have the same
-// problem. It takes the place of the first of them. If abridged, it lists only the first tables.
+// MergeByCause returns the findings with one for all tables or topics that have the same problem.
+// It takes the place of the first of them. If abridged, it lists only the first names and fixes.
 func MergeByCause(findings []Finding, abridged bool) []Finding {
 	type kind struct {
 		pipeline, id, cause, why string
@@ -68,7 +68,9 @@ func MergeByCause(findings []Finding, abridged bool) []Finding {
 	at := map[kind]int{}
 	for _, f := range findings {
 		k := kind{f.Pipeline, f.ID, f.cause, f.Why, f.Severity}
-		if i, known := at[k]; known && f.table != "" {
+		hasPassed := f.Severity == kafkasync.SeverityOK && f.Why == ""
+
+		if i, known := at[k]; known && f.subject != "" && !hasPassed {
 			groups[i] = append(groups[i], f)
 			continue
 		}
@@ -77,17 +79,17 @@ func MergeByCause(findings []Finding, abridged bool) []Finding {
 		groups = append(groups, []Finding{f})
 	}
 
-	merged := slicesx.Map(groups, func(group []Finding) Finding { return mergeTables(group, abridged) })
+	merged := slicesx.Map(groups, func(group []Finding) Finding { return mergeSubjects(group, abridged) })
 	for _, pipeline := range slicesx.Distinct(slicesx.Map(merged, func(f Finding) string { return f.Pipeline })) {
 		mergeFixes(merged, groups, pipeline, abridged)
 	}
 	return merged
 }
 
-// mergeTables returns the first finding of a group, with a line that lists the other tables.
-func mergeTables(group []Finding, abridged bool) Finding {
+// mergeSubjects returns the first finding of a group, with a line that lists the other subjects.
+func mergeSubjects(group []Finding, abridged bool) Finding {
 	one := group[0]
-	others := slicesx.Without(slicesx.SortedSet(tablesOf(group)), one.table)
+	others := slicesx.Without(slicesx.SortedSet(subjectsOf(group)), one.subject)
 	if len(others) == 0 {
 		return one
 	}
@@ -108,7 +110,7 @@ func mergeFixes(merged []Finding, groups [][]Finding, pipeline string, abridged 
 			continue
 		}
 
-		causes[i] = faults.Cause{Tables: tablesOf(group), Fixes: slicesx.Map(group, func(f Finding) string { return f.Fix })}
+		causes[i] = faults.Cause{Tables: subjectsOf(group), Fixes: slicesx.Map(group, func(f Finding) string { return f.Fix })}
 		switch {
 		case !abridged:
 			causes[i].MaxFixes = math.MaxInt
@@ -126,6 +128,6 @@ func mergeFixes(merged []Finding, groups [][]Finding, pipeline string, abridged 
 	}
 }
 
-func tablesOf(group []Finding) []string {
-	return slicesx.Map(group, func(f Finding) string { return f.table })
+func subjectsOf(group []Finding) []string {
+	return slicesx.Map(group, func(f Finding) string { return f.subject })
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -60,5 +61,19 @@ func TestMergeByCause_PrintsEachCauseAndAllSkipRulesOnce(t *testing.T) {
 	}
 	if got, want := strings.Join(got, "\n\n"), strings.Join(want, "\n\n"); got != want {
 		t.Errorf("got\n%s\n\nwant\n%s", got, want)
+	}
+}
+
+func TestMergeByCause_MergesProblemsOfTopics(t *testing.T) {
+	var topics []kafka.Topic
+	var found []kafkasync.Finding
+	for _, name := range []string{"books", "has", "topic"} {
+		topics = append(topics, kafka.Topic{Name: name})
+		found = append(found, finding.Warning("K03", "the topic "+name+" has a single replica", "why", "add brokers"))
+	}
+
+	got := MergeByCause(aboutTopics(topics, found), true)
+	if len(got) != 1 || got[0].What != "the topic books has a single replica\nlikewise: has, topic" || got[0].Fix != "add brokers" {
+		t.Errorf("got %+v, want one finding for all topics", got)
 	}
 }

@@ -112,14 +112,14 @@ func (c *catalog) markUnpublishable(findings []Finding, router *route.Router) {
 	for _, f := range findings {
 		// A table that lacks only the statement that makes an index its key stays in the file.
 		needsOnlySQL := f.ID == finding.RuleColumns && f.SQL != ""
-		if !isError(f.Finding) || !slices.Contains(ofTables, f.ID) || needsOnlySQL || c.unpublishable[f.table].ID != "" {
+		if !isError(f.Finding) || !slices.Contains(ofTables, f.ID) || needsOnlySQL || c.unpublishable[f.subject].ID != "" {
 			continue
 		}
 
 		// The user did not write the table's rule; init added it temporarily to list the tables.
 		f.What, _, _ = strings.Cut(f.What, ", and its rule")
-		f.Fix, _ = faults.CutSkipping(f.table, f.Fix)
-		c.unpublishable[f.table] = f.Finding
+		f.Fix, _ = faults.CutSkipping(f.subject, f.Fix)
+		c.unpublishable[f.subject] = f.Finding
 	}
 
 	for _, table := range c.tables {
