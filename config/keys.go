@@ -145,6 +145,7 @@ func storeKeys() keySpec {
 		keySpec{name: "query"},
 		plain("query_file", kindPath),
 		keySpec{name: "document"},
+		enum("time_zone", "UTC"),
 		embedKeys(),
 		keySpec{name: "reconcile_share"},
 	)

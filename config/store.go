@@ -29,6 +29,9 @@ type Store struct {
 	QueryAt   Place  // where the query starts
 	QueryFile string // the file that holds the query; "": the config file
 
+	// ConfirmsUTC is set by `time_zone: UTC`. Queries run in UTC either way.
+	ConfirmsUTC bool
+
 	Document string // the JSON column that is the whole document; "": each column is a field
 	Target   targets.Config
 	Embed    []embedding.Config
@@ -149,6 +152,7 @@ func (r *reader) readStores(o *yamlMapping, c *Config) {
 		one.Tenants = r.readTenants(s)
 		one.Table = r.readStoreTable(s, c, &one)
 		r.readStoreQuery(s, &one)
+		one.ConfirmsUTC = s.readTimeZone()
 		one.PassShare = s.readShare("reconcile_share")
 
 		r.readStoreTarget(s, &one, c.Embedded)
@@ -203,6 +207,15 @@ func (r *reader) readDocumentColumn(s *yamlMapping, one *Store) {
 			"remove document")
 	}
 	one.Document = t.value
+}
+
+// readTimeZone reports whether a store confirms that its query runs in UTC.
+func (m *yamlMapping) readTimeZone() bool {
+	t, ok := m.readString("time_zone")
+	if ok && t.value != "UTC" {
+		m.reportInvalidValue("time_zone", t, "write UTC, in which every query runs; name any other zone in the query, with AT TIME ZONE or CONVERT_TZ")
+	}
+	return ok
 }
 
 func (m *yamlMapping) readShare(key string) float64 {

@@ -23,6 +23,7 @@ func TestParse_StoreErrorsAreNotFatal(t *testing.T) {
 	for _, tt := range []struct{ store, want string }{
 		{"{table: public.products, opensearch: {url: http://s:9200, index: products}}", "stores[0]"},
 		{"{name: s, table: products, opensearch: {url: http://s:9200, index: products}}", "such as public.products"},
+		{"{name: s, table: a.b, time_zone: Europe/Berlin, http: {url: http://s}}", "name any other zone in the query"},
 		{"{name: s, table: a.b, reconcile_share: 0.05, http: {url: http://s}}", "from 0.1% to 100%"},
 		{"{name: s, table: a.b, reconcile_share: NaN%, http: {url: http://s}}", "from 0.1% to 100%"},
 		{"{name: s, table: a.b, opensearch: {url: http://s, index: p, separator: x}}", `write "_" or "-"`},

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
-func TestInitAndCheck_WriteIndexMappingAndWarnThatQueryDependsOnTimeZone(t *testing.T) {
+func TestInitAndCheck_WriteIndexMappingAndAskForTimeZone(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	t.Parallel()
 
@@ -45,8 +45,14 @@ func TestInitAndCheck_WriteIndexMappingAndWarnThatQueryDependsOnTimeZone(t *test
 	checkContains(t, "the settings file", read("search_logs.json"),
 		`"cost": {"type": "double"}`, `"day": {"type": "date"}`)
 
-	checkContains(t, "the output of check", s.mustRun(t, "check"),
-		"accepts the sample document 1", "the query depends on TimeZone", `changes the field "day"`)
+	output, _, code := s.command(t, "check")
+	checkContains(t, "the output of check", output, "the database's time zone is UTC-1", "the column seen", "time_zone: UTC")
+	if code != 1 {
+		t.Errorf("got exit status %d before the time zone is confirmed, want 1", code)
+	}
+
+	s.write(t, strings.Replace(read("kafkasync.yaml"), "    opensearch:", "    time_zone: UTC\n    opensearch:", 1))
+	checkContains(t, "the output of check", s.mustRun(t, "check"), "accepts the sample document 1")
 }
 
 // checkInitAndRun checks that init and run of an installed binary produce an index over three

@@ -77,6 +77,7 @@ func (c *ResultColumn) IsTenantType(sqlType string) bool {
 // for other clients.
 type SessionDifference struct {
 	Setting, Value, Default string
+	IsTimeZone              bool
 	// Effect says how the setting changes the result of a query; "" if no change was found.
 	Effect string
 	Fix    string
@@ -149,6 +150,8 @@ type Loader interface {
 	// between the Loader's connections and an ordinary client such as psql. It loads the documents
 	// of keys to test whether each difference changes the query's result.
 	DiffSessionFromDefaults(ctx context.Context, q Query, keys []string) ([]SessionDifference, error)
+	// DefaultTimeZone returns the time zone of an ordinary client's session; "" if that is UTC.
+	DefaultTimeZone(ctx context.Context) (string, error)
 	// FollowServer keeps the Loader off the clones of the server with the given StreamServerID. ""
 	// lifts the restriction.
 	FollowServer(id string)

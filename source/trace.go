@@ -86,6 +86,9 @@ type Trace struct {
 	// ReadsSearchPath is set if the query's result depends on a call such as current_schema(). It
 	// is not stored.
 	ReadsSearchPath bool `json:"-"`
+	// TimeZoneUse says why the result may depend on the session's time zone; "" if it is known not
+	// to. It is not stored.
+	TimeZoneUse string `json:"-"`
 
 	// KeyForm is set for the query of all tenants.
 	KeyForm KeyForm `json:"key_form,omitempty"`

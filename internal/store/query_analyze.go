@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -40,13 +41,17 @@ func (s *Store) checkQuery(ctx context.Context) error {
 		// query blocked: the query's load on the database may be the cause of this failure.
 		return s.queryErr
 	default:
-		found = []kafkasync.Finding{finding.WarningOf(finding.Dependencies, err)}
+		found = append(found, finding.WarningOf(finding.Dependencies, err))
 	}
 
 	before := s.queryWarnings
 	s.queryWarnings, s.queryErr = nil, nil
 
 	for _, f := range found {
+		if f.ID == finding.TimeZone && s.isQueryNew() {
+			f.Severity = kafkasync.SeverityError
+		}
+
 		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix}
 		switch f.Severity {
 		case kafkasync.SeverityError:
@@ -60,6 +65,14 @@ func (s *Store) checkQuery(ctx context.Context) error {
 		}
 	}
 	return s.queryErr
+}
+
+// isQueryNew reports whether no generation has the query of the config file.
+func (s *Store) isQueryNew() bool {
+	own := &s.cfg.Definition
+	return !slices.ContainsFunc(s.leader.CachedState().Record.ActiveGenerations(), func(gen *record.Generation) bool {
+		return gen.Definition.Table == own.Table && gen.Definition.Query == own.Query
+	})
 }
 
 // whyQueryMustNotRun returns why a query must not run, such as a full table scan for each document,

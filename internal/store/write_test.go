@@ -20,6 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/memtest"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -420,6 +421,24 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 	}
 	s.handle(t, batch...)
 	s.requireDocuments(t, `1={"name":"one"}@20`)
+}
+
+func TestCheckQuery_BlocksOnlyNewQueryForItsTimeZone(t *testing.T) {
+	for _, analysisErr := range []error{nil, ErrUnknownTables} {
+		store := newWriteFixture(nil).generation.store
+		store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) {
+			return []kafkasync.Finding{finding.Warning(finding.TimeZone, "the zone differs", "", "")}, analysisErr
+		}
+
+		if err := store.checkQuery(t.Context()); err != nil || store.queryWarnings[0].What != "the zone differs" {
+			t.Errorf("got %v and %v for the running query, want a warning", err, store.queryWarnings)
+		}
+
+		store.cfg.Definition.Query = "SELECT id, current_date FROM products"
+		if err := store.checkQuery(t.Context()); err == nil || store.whyQueryMustNotRun(store.cfg.Definition.Query) == nil {
+			t.Errorf("got %v for a new query, want it blocked", err)
+		}
+	}
 }
 
 func TestPass_WaitsUntilTriggeringTransactionIsVisible(t *testing.T) {

@@ -15,6 +15,7 @@ import (
 // connections differs from the default for ordinary clients.
 type OverriddenSetting struct {
 	Name, Value, Default string
+	IsTimeZone           bool
 	// Trials are extra values of the setting, for testing whether it changes the query's result.
 	// Trying only Default could miss an effect, because the test loads only a few rows. For
 	// example, a time zone changes a date only near midnight.
@@ -26,20 +27,31 @@ type OverriddenSetting struct {
 	Fix     string
 }
 
+func (l *Loader[C]) overriddenSettings(ctx context.Context) ([]OverriddenSetting, error) {
+	return Ask(ctx, l, func(ctx context.Context, c C) ([]OverriddenSetting, error) { return c.OverriddenSettings(ctx) })
+}
+
+// DefaultTimeZone implements source.Loader.
+func (l *Loader[C]) DefaultTimeZone(ctx context.Context) (string, error) {
+	overrides, err := l.overriddenSettings(ctx)
+	if at := slices.IndexFunc(overrides, func(o OverriddenSetting) bool { return o.IsTimeZone }); at >= 0 {
+		return overrides[at].Default, nil
+	}
+	return "", err
+}
+
 // DiffSessionFromDefaults implements source.Loader. It runs the query with each value of a session
 // setting and compares the results, so it also detects effects inside views and functions.
 func (l *Loader[C]) DiffSessionFromDefaults(ctx context.Context, q source.Query, keys []string) ([]source.SessionDifference, error) {
 	d := &documents[C]{Loader: l, query: q}
-	overrides, err := Ask(ctx, l, func(ctx context.Context, c C) ([]OverriddenSetting, error) {
-		return c.OverriddenSettings(ctx)
-	})
+	overrides, err := l.overriddenSettings(ctx)
 	if err != nil {
 		return nil, err
 	}
 
 	all := make([]source.SessionDifference, len(overrides))
 	for i, o := range overrides {
-		all[i] = source.SessionDifference{Setting: o.Name, Value: o.Value, Default: o.Default, Fix: o.Fix}
+		all[i] = source.SessionDifference{Setting: o.Name, Value: o.Value, Default: o.Default, IsTimeZone: o.IsTimeZone, Fix: o.Fix}
 		for _, value := range append([]string{o.Default}, o.Trials...) {
 			err := l.withPooledConn(ctx, func(ctx context.Context, k *pooledConn[C]) (err error) {
 				all[i].Effect, err = d.describeEffectOfSetting(ctx, k, &o, value, keys)

@@ -137,6 +137,10 @@ func TestLoader_ReportsSessionSettingsThatAffectResults(t *testing.T) {
 			}
 
 			l := db.loader(t, route.Encoding{})
+			if zone, err := l.DefaultTimeZone(t.Context()); zone != db.either("UTC-1", "+01:00") {
+				t.Errorf("got the default time zone %q and %v, want that of the database", zone, err)
+			}
+
 			for sql, want := range cases {
 				if got := effects(t, db, l, sql); got != want {
 					t.Errorf("%s: got %q, want %q", sql, got, want)

@@ -16,6 +16,9 @@ type Catalog interface {
 	// Function describes all overloads of the named function or operator together. It returns the
 	// zero Function if there is none.
 	Function(ctx context.Context, name *sqltree.Token) (Function, error)
+	// MayReturnInstant reports whether an overload of the named function, or a cast to the named
+	// type, returns a value that is or has a point in time.
+	MayReturnInstant(ctx context.Context, name string) (bool, error)
 	// Explain returns the server's plan for l, a query that finds the documents affected by changed
 	// rows. If the server rejects the query, the error wraps source.ErrLookupFailed.
 	Explain(ctx context.Context, l *source.Lookup) ([]Access, error)
@@ -53,6 +56,7 @@ type Relation struct {
 	// Unlogged is "" unless the relation's changes are missing from the WAL or binlog. Then it
 	// names the kind of relation, such as "a materialized view".
 	Unlogged    string
+	HiddenView  bool // a view whose query the user may not see
 	Partitioned bool
 	Children    []*Relation // all tables that inherit from it
 	// PartitionSchemas are the schemas of its partitions.
@@ -91,6 +95,7 @@ type Column struct {
 	Bits    int  // for an integer, the number of bits in its largest value
 	Enum    bool // MySQL: the column is a label or a number, depending on the other operand
 	Prefix  bool // MySQL: an index needs a prefix length
+	Instant bool // the value is or has a point in time, which the session's time zone converts
 	NotNull bool
 	Hidden  bool // SELECT * omits the column
 	// LosesPadding is set for a ZEROFILL column if a changed row's value is passed without its

@@ -25,7 +25,7 @@ func (fakeCatalog) Relation(_ context.Context, path []string) (*trace.Relation, 
 		WholeRow: name != "k",
 	}
 	for _, column := range testColumns {
-		r.Columns = append(r.Columns, trace.Column{Name: column, Type: "int", Family: "integer", Exact: column != "v"})
+		r.Columns = append(r.Columns, trace.Column{Name: column, Type: "int", Family: "integer", Exact: column != "v", Instant: column == "z"})
 	}
 	return r, nil
 }
@@ -33,6 +33,8 @@ func (fakeCatalog) Relation(_ context.Context, path []string) (*trace.Relation, 
 func (fakeCatalog) Function(_ context.Context, name *sqltree.Token) (trace.Function, error) {
 	return trace.Function{Aggregate: name.Is("min", "max", "sum", "count"), SetReturning: name.Is("unnest")}, nil
 }
+
+func (fakeCatalog) MayReturnInstant(context.Context, string) (bool, error) { return false, nil }
 
 func (fakeCatalog) Explain(context.Context, *source.Lookup) ([]trace.Access, error) {
 	return []trace.Access{{Alias: "t3", Scanned: 1e6}, {Alias: "t4", Scanned: 1e6}}, nil

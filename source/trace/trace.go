@@ -80,6 +80,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	t.Indirect = a.indirect
 	t.ReadsSearchPath = a.readsSearchPath(in.SQL)
 	t.Fingerprint, t.Revision = a.hashDefinitions(in.Tenant)
+	t.TimeZoneUse = a.findTimeZoneUse(func(name string) (bool, error) { return catalog.MayReturnInstant(ctx, name) })
 	return t, a.err
 }
 

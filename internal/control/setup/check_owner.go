@@ -30,15 +30,19 @@ func warnIfTargetHasOtherOwner(ctx context.Context, cfg *config.Config, one *wor
 		return nil
 	}
 
-	nodes, err := nodeDirs(cfg.DataDir)
-	isNew := err == nil && len(nodes) == 0 && len(cfg.Cluster.Nodes) < 2 && running.Cluster.Leader == ""
 	waits := slices.ContainsFunc(running.Stores, func(s api.Store) bool {
 		return s.Name == one.Name && s.State == api.StoreWaiting && s.Loading != nil && s.Generation != claims[at].Generation
 	})
-	if !isNew && !waits {
+	if !hasNeverRun(cfg, running) && !waits {
 		return nil
 	}
 
 	conflict := claims[at].OwnershipConflictFault(one.Definition.Place, target.Owner{Store: one.Name})
 	return []kafkasync.Finding{finding.WarningOf(finding.StoreTarget, conflict)}
+}
+
+// hasNeverRun reports whether the installation is known to be new.
+func hasNeverRun(cfg *config.Config, running *api.Status) bool {
+	nodes, err := nodeDirs(cfg.DataDir)
+	return err == nil && len(nodes) == 0 && len(cfg.Cluster.Nodes) < 2 && running.Cluster.Leader == ""
 }

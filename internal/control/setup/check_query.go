@@ -45,11 +45,12 @@ func checkQuery(ctx context.Context, one *worker.Store, flavour string) (found [
 		return found, trial
 	}
 
+	asksForZone := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == finding.TimeZone })
 	return slices.Concat(
 		found,
 		unordered,
 		checkSpatialColumns(ctx, one, flavour),
-		checkSessionSettings(ctx, one),
+		checkSessionSettings(ctx, one, one.ConfirmsUTC || asksForZone),
 		checkIndexMapping(ctx, one),
 		checkValuesAreSearchable(ctx, one),
 		checkUnusedColumns(ctx, one),

@@ -13,8 +13,9 @@ import (
 )
 
 // checkSessionSettings reports the session settings, such as the time zone, that make a store's
-// query return different results in kafkasync than in an SQL client.
-func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+// query return different results in kafkasync than in an SQL client. isZoneSettled leaves out the
+// time zone.
+func checkSessionSettings(ctx context.Context, one *worker.Store, isZoneSettled bool) []kafkasync.Finding {
 	if one.Query == "" { // without a query, a document is the row in a documented format
 		return nil
 	}
@@ -33,6 +34,9 @@ func checkSessionSettings(ctx context.Context, one *worker.Store) []kafkasync.Fi
 	var found []kafkasync.Finding
 	var harmless []string
 	for _, d := range differences {
+		if d.IsTimeZone && isZoneSettled {
+			continue
+		}
 		if d.Effect == "" {
 			harmless = append(harmless, d.Setting)
 			continue

@@ -45,11 +45,23 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	for i := range opened.All {
 		one := &opened.All[i]
 		for _, f := range append(checkStore(ctx, cfg, one), warnIfTargetHasOtherOwner(ctx, cfg, one, running)...) {
+			if f.ID == finding.TimeZone && isNewStore(cfg, one.Name, running) { // it would not start
+				f.Severity = kafkasync.SeverityError
+			}
+
 			f.What = "store " + one.Name + ": " + f.What
 			found = append(found, f)
 		}
 	}
 	return inPipeline("", found)
+}
+
+// isNewStore reports whether a store is known to have loaded nothing yet.
+func isNewStore(cfg *config.Config, name string, running *api.Status) bool {
+	hasStarted := slices.ContainsFunc(running.Stores, func(s api.Store) bool {
+		return s.Name == name && (s.Generation != "" || s.Loading != nil)
+	})
+	return hasNeverRun(cfg, running) || running.Cluster.Leader != "" && !hasStarted
 }
 
 // storeLagFindings reports, for each table that a running store reads, how long a change

@@ -172,7 +172,7 @@ func (s *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	// While the query runs for some tenants, no finding with a fix for each tenant is kept.
 	found, err := s.DiagnoseTablesReadByQuery(ctx, s.runsForSomeTenants())
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
+		return s.diagnoseTimeZone(ctx, "the query could not be analyzed"), fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
 	}
 
 	// A tenant that lacks an index fails by itself, unless all do.
@@ -222,5 +222,10 @@ func (s *Store) DiagnoseTablesReadByQuery(ctx context.Context, brief bool) (_ []
 	if err != nil {
 		return nil, fmt.Errorf("analyzing the store's query: %w", err)
 	}
-	return append(query.DiagnoseTableSyncModes(s.Router, q, trace), s.diagnoseFeedbackLoop(ctx, trace)...), nil
+
+	return slices.Concat(
+		query.DiagnoseTableSyncModes(s.Router, q, trace),
+		s.diagnoseFeedbackLoop(ctx, trace),
+		s.diagnoseTimeZone(ctx, trace.TimeZoneUse),
+	), nil
 }

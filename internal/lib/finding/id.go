@@ -49,6 +49,7 @@ const (
 	TruncatedFractions = "S21"
 	GeometryColumns    = "S22"
 	Tenants            = "S23"
+	TimeZone           = "S24"
 	EmbeddingModel     = "S30"
 	EmbeddingText      = "S31"
 	EmbeddingTokens    = "S32"

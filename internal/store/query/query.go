@@ -124,7 +124,7 @@ func scanFinding(q source.Query, d *source.Dependency, key int) kafkasync.Findin
 // WarnsOfWrongDocuments reports whether a finding says that a store's documents are wrong or
 // missing, rather than slow to update.
 func WarnsOfWrongDocuments(f kafkasync.Finding) bool {
-	return slices.Contains([]string{finding.IDsPlaceholder, finding.RowsOutsideTable, finding.NamesakeTable}, f.ID)
+	return slices.Contains([]string{finding.IDsPlaceholder, finding.RowsOutsideTable, finding.NamesakeTable, finding.TimeZone}, f.ID)
 }
 
 // firstFix returns the first fix of a kind that is advised for a table, or "".

@@ -59,12 +59,13 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 	}}
 	if !row.DefaultIsUTC {
 		all = append(all, documents.OverriddenSetting{
-			Name:    "time_zone",
-			Value:   row.Zone,
-			Default: row.DefaultZone,
-			Trials:  []string{"+13:00", "-12:00"},
-			Formats: []source.BaseType{source.TypeTimestamp},
-			Fix:     "name the time zone in the query, as in DATE(CONVERT_TZ(created_at, @@session.time_zone, 'Europe/Berlin'))",
+			Name:       "time_zone",
+			IsTimeZone: true,
+			Value:      row.Zone,
+			Default:    row.DefaultZone,
+			Trials:     []string{"+13:00", "-12:00"},
+			Formats:    []source.BaseType{source.TypeTimestamp},
+			Fix:        "name the time zone in the query, as in DATE(CONVERT_TZ(created_at, @@session.time_zone, 'Europe/Berlin'))",
 		})
 	}
 

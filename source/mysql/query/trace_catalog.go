@@ -78,6 +78,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 
 		err := c.loadViewDefinition(ctx, r)
 		if r.View == "" {
+			r.HiddenView = true
 			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.Server.User)
 		}
 		return r, err
@@ -185,6 +186,7 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 func (c *traceCatalog) describeColumn(from catalog.Column) trace.Column {
 	column := describeType(from)
 	column.Name = from.Name
+	column.Instant = from.DataType == "timestamp"
 	column.NotNull = !from.Nullable
 	column.ZeroIsNull = column.NotNull && (from.DataType == "date" || from.DataType == "datetime")
 	column.Hidden = strings.Contains(from.Extra, "INVISIBLE")
@@ -288,4 +290,15 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 	f.Volatile = len(f.Bodies) == 0 && t.Word == "" || slices.Contains(f.Bodies, "")
 
 	return f, err
+}
+
+// MayReturnInstant implements trace.Catalog. The analysis knows the few such built-in functions.
+func (c *traceCatalog) MayReturnInstant(ctx context.Context, name string) (bool, error) {
+	if !slices.Contains(c.functions, name) {
+		return false, nil
+	}
+
+	found, err := server.Query[string](ctx, c.session, tracing,
+		"SELECT SPECIFIC_NAME FROM information_schema.PARAMETERS WHERE DATA_TYPE = 'timestamp' AND LOWER(SPECIFIC_NAME) = "+server.QuoteText(name))
+	return len(found) > 0, err
 }

@@ -20,7 +20,7 @@ import (
 func overridableSettings() []documents.OverriddenSetting {
 	return []documents.OverriddenSetting{
 		{
-			Name: "TimeZone", Trials: []string{"UTC-13", "UTC+12"}, Formats: []source.BaseType{source.TypeTimestamp},
+			Name: "TimeZone", IsTimeZone: true, Trials: []string{"UTC-13", "UTC+12"}, Formats: []source.BaseType{source.TypeTimestamp},
 			Fix: "name the time zone in the query, as in (created_at AT TIME ZONE 'Europe/Berlin')::date",
 		},
 		{
@@ -69,7 +69,7 @@ func (c *documentConn) OverriddenSettings(ctx context.Context) ([]documents.Over
 
 		o.Value = ours[0]
 		o.Default = theirs[0]
-		bothUTC := o.Name == "TimeZone" && theirs[1] == "t"
+		bothUTC := o.IsTimeZone && theirs[1] == "t"
 		if o.Value != o.Default && !bothUTC {
 			differing = append(differing, o)
 		}

@@ -165,6 +165,26 @@ const labelRevisionSQL = `CASE WHEN a.atttypid >= 16384 THEN (
 	SELECT string_agg((SELECT string_agg(e.xmin::text, ',' ORDER BY e.oid) FROM pg_enum e WHERE e.enumtypid = p.oid), ',' ORDER BY p.oid)
 	FROM part p) END`
 
+// hasInstantSQL is a condition for the types in the column oid of a CTE named asked. It holds if
+// one is timestamptz or timetz, or a domain, array, range or composite type over those.
+const hasInstantSQL = `EXISTS (WITH RECURSIVE part (oid) AS (SELECT oid FROM asked UNION SELECT unnest((
+		SELECT ARRAY[t.typbasetype, t.typelem] || ARRAY(SELECT f.atttypid FROM pg_attribute f WHERE f.attrelid = t.typrelid AND f.attnum > 0)
+			|| ARRAY(SELECT r.rngsubtype FROM pg_range r WHERE t.oid IN (r.rngtypid, r.rngmultitypid))
+		FROM pg_type t WHERE t.oid = p.oid)) FROM part p)
+	SELECT FROM part WHERE oid IN ('timestamptz'::regtype, 'timetz'::regtype))`
+
+// returnsInstantSQL is for MayReturnInstant. proallargtypes has the output parameters.
+const returnsInstantSQL = `WITH asked (oid) AS (
+		SELECT unnest(prorettype || proallargtypes) FROM pg_proc WHERE proname = $1::name
+		UNION SELECT oid FROM pg_type WHERE typname = $1::name)
+	SELECT ` + hasInstantSQL
+
+// MayReturnInstant implements trace.Catalog.
+func (c *traceCatalog) MayReturnInstant(ctx context.Context, name string) (may bool, err error) {
+	err = c.conn.QueryRow(ctx, returnsInstantSQL, name).Scan(&may)
+	return may, err
+}
+
 // tracedColumnsSQL describes the columns of a table. For a column whose type is a domain, it also
 // returns the underlying type. The last result columns list the labels of an enum type and the
 // fields of a composite type, and their revision, so that a change to them can be detected.
@@ -174,7 +194,8 @@ const tracedColumnsSQL = `SELECT a.attname, format_type(a.atttypid, a.atttypmod)
 		coalesce((SELECT pg_get_expr(d.adbin, d.adrelid) FROM pg_attrdef d WHERE a.attgenerated <> '' AND d.adrelid = a.attrelid AND d.adnum = a.attnum), ''),
 		concat(ARRAY(SELECT e.enumlabel FROM pg_enum e WHERE e.enumtypid IN (b.oid, b.typelem) ORDER BY e.enumsortorder),
 			ARRAY(SELECT f.attname FROM pg_attribute f WHERE f.attrelid = b.typrelid AND f.attnum > 0 ORDER BY f.attnum)),
-		coalesce(` + labelRevisionSQL + `, '')
+		coalesce(` + labelRevisionSQL + `, ''),
+		(WITH asked (oid) AS (SELECT a.atttypid) SELECT ` + hasInstantSQL + `)
 	FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid JOIN pg_type b ON b.oid = coalesce(nullif(t.typbasetype, 0), t.oid)
 	LEFT JOIN pg_collation l ON l.oid = a.attcollation` + catalog.JoinUnvalidated + `
 	WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`
@@ -185,7 +206,7 @@ func (c *traceCatalog) loadColumns(ctx context.Context, oid uint32, inherited bo
 		var base, collate string
 		var enum, deterministic bool
 		err = row.Scan(&column.Name, &column.Type, &base, &enum, &collate, &deterministic, &column.NotNull, &column.Generated,
-			&column.Definition, &column.Revision)
+			&column.Definition, &column.Revision, &column.Instant)
 
 		column.Type += collate
 		column.Family = base

@@ -1,0 +1,38 @@
+package worker
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
+)
+
+// diagnoseTimeZone warns if the query may mean something else to the application, whose sessions
+// need not be in UTC. use is source.Trace.TimeZoneUse. A caller that knows the query to be new
+// makes the warning an error.
+func (s *Store) diagnoseTimeZone(ctx context.Context, use string) []kafkasync.Finding {
+	if use == "" || s.ConfirmsUTC {
+		return nil
+	}
+
+	zone, err := s.Loader.DefaultTimeZone(ctx)
+	switch {
+	case err != nil:
+		zone = fmt.Sprintf("unknown (%v)", err)
+	case zone == "":
+		return nil
+	}
+
+	example := "publish_at <= now() AT TIME ZONE 'Europe/Berlin'"
+	if s.pipeline.MySQL.Flavour != "" {
+		example = "publish_at <= CONVERT_TZ(UTC_TIMESTAMP(), '+00:00', 'Europe/Berlin')"
+	}
+
+	return []kafkasync.Finding{finding.Warning(finding.TimeZone,
+		"the query runs in UTC, but the database's time zone is "+zone+", and "+use,
+		"if the application works in the database's time zone, documents have other times or dates, or appear hours early or late",
+		"if the application works in UTC, as Rails and Django do, add time_zone: UTC to the store, which starts no reindex\n"+
+			"otherwise name the time zone in the query, as in "+example+"\n"+
+			"then run: kafkasync reload")}
+}
