@@ -50,3 +50,20 @@ func TestLoad_RejectsInfinitelyLongFile(t *testing.T) {
 
 	expectError(t, "loading", err, "larger than 1 MiB")
 }
+
+func BenchmarkParse_ManyRules(b *testing.B) {
+	for _, n := range []int{2500, 10_000} {
+		var rules strings.Builder
+		for i := range n {
+			fmt.Fprintf(&rules, ", {match: a.t%d}", i)
+		}
+
+		b.Run(fmt.Sprint(n), func(b *testing.B) {
+			for b.Loop() {
+				if _, err := parse(withRules("{match: a.b}" + rules.String())); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}

@@ -44,11 +44,13 @@ func (r *reader) readTableRules(
 	}
 
 	var rules []route.Rule
+	var index route.PatternIndex
 	first := len(routes.all)
 	for _, entry := range entries {
 		one := r.readRule(entry, pipelineName, routes)
 		one.rule.Spares = systemSchemas
-		r.checkRuleNotShadowed(routes.all[first:], one)
+		r.checkRuleNotShadowed(routes.all[first:], &index, one)
+		index.Add(one.rule.Match)
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
 	}

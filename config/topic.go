@@ -101,19 +101,22 @@ func (r *reader) rejectDelayOnCompactedTopic(topics *kafka.Topics, routes *allPi
 }
 
 // checkRuleNotShadowed reports a rule that is never reached, because an earlier rule matches all of
-// its tables.
-func (r *reader) checkRuleNotShadowed(earlier []parsedRule, one parsedRule) {
-	schema, _, _ := route.ParseTablePattern(one.rule.Match)
-	for _, before := range earlier {
-		wide, _, _ := route.ParseTablePattern(before.rule.Match)
-		if wide != schema && slices.Contains(one.rule.Spares, schema) {
-			continue
-		}
+// its tables. index holds the patterns of the earlier rules.
+func (r *reader) checkRuleNotShadowed(earlier []parsedRule, index *route.PatternIndex, one parsedRule) {
+	if one.badMatch {
+		return
+	}
 
-		if !one.badMatch && !before.badMatch && route.PatternIncludes(before.rule.Match, one.rule.Match) {
-			r.reportProblem(one.match.at, fmt.Sprintf("the rule %s never applies: %s matches the same tables first", one.path, before.path),
-				"move the more specific rule up, or remove one of the rules")
-			return
-		}
+	schema, _, _ := route.ParseTablePattern(one.rule.Match)
+	at := index.FirstIncluding(one.rule.Match, func(at int) bool {
+		before := &earlier[at]
+		wide, _, _ := route.ParseTablePattern(before.rule.Match)
+		isSpared := wide != schema && slices.Contains(one.rule.Spares, schema)
+		return !isSpared && !before.badMatch && route.PatternIncludes(before.rule.Match, one.rule.Match)
+	})
+
+	if at >= 0 {
+		r.reportProblem(one.match.at, fmt.Sprintf("the rule %s never applies: %s matches the same tables first", one.path, earlier[at].path),
+			"move the more specific rule up, or remove one of the rules")
 	}
 }

@@ -18,7 +18,7 @@ type families struct {
 // SelectFamilies implements source.Inheritance.
 func (r *Router) SelectFamilies(all []source.Family) (selected []source.Family) {
 	for _, family := range all {
-		isConfigured := firstMatchingRule(r.rules, family.Parent) != nil && r.Captures(family.Parent)
+		isConfigured := r.firstMatchingRule(family.Parent) != nil && r.Captures(family.Parent)
 		if !isConfigured || len(r.Key(family.Parent, family.PrimaryKey)) == 0 {
 			continue
 		}
@@ -26,7 +26,7 @@ func (r *Router) SelectFamilies(all []source.Family) (selected []source.Family) 
 		family.Children = slices.Clone(family.Children)
 		for i := range family.Children {
 			child := &family.Children[i]
-			isSkipped := firstMatchingRule(r.rules, child.Name) != nil && !r.Captures(child.Name)
+			isSkipped := r.firstMatchingRule(child.Name) != nil && !r.Captures(child.Name)
 			child.Excluded = child.Excluded || isSkipped
 		}
 
@@ -68,7 +68,7 @@ func (r *Router) FamilyOf(parent string) *source.Family { return r.followedFamil
 // ChildrenWithoutRule returns the inheriting tables that are captured although no rule matches them.
 func (r *Router) ChildrenWithoutRule() []string {
 	children := slices.Collect(maps.Keys(r.followedFamilies().rules))
-	return slices.DeleteFunc(children, func(table string) bool { return firstMatchingRule(r.rules, table) != nil })
+	return slices.DeleteFunc(children, func(table string) bool { return r.firstMatchingRule(table) != nil })
 }
 
 func (r *Router) ancestorsOf(table string) []*source.Family {

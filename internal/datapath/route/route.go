@@ -19,6 +19,9 @@ type Router struct {
 	needs    atomic.Pointer[storeRules] // tables that stores need; nil before SetTablesNeededByStores
 	families atomic.Pointer[families]   // nil before SetFamilies
 
+	index     PatternIndex // of rules
+	indexOnce sync.Once
+
 	// described holds the definitions of the tables that take part in touches (see TouchRule):
 	// those whose changes republish rows, and those whose rows are republished.
 	described atomic.Pointer[map[string]source.Description]
@@ -55,7 +58,7 @@ func (r *Router) Captures(table string) bool { return r.findRule(table) != nil }
 // Rule returns the first configured rule that matches a table, which may be a skip rule. It reports
 // false if there is none.
 func (r *Router) Rule(table string) (Rule, bool) {
-	if rule := firstMatchingRule(r.rules, table); rule != nil {
+	if rule := r.firstMatchingRule(table); rule != nil {
 		return rule.Rule, true
 	}
 	return Rule{}, false
@@ -103,7 +106,7 @@ func (r *Router) MissingNamedTables(existing []string) []string {
 
 // findRule returns the rule of a captured table, nil if the table is not captured.
 func (r *Router) findRule(table string) *rule {
-	switch rule := firstMatchingRule(r.rules, table); {
+	switch rule := r.firstMatchingRule(table); {
 	case rule == nil:
 		return r.findImplicitRule(table)
 	case rule.Skip || r.isStoreTarget(table) && !rule.match.isLiteral():

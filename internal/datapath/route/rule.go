@@ -91,19 +91,27 @@ func compileRules(configured []Rule) []*rule {
 	return rules
 }
 
-// firstMatchingRule returns the first of the rules that matches a table, or nil.
-func firstMatchingRule(rules []*rule, table string) *rule {
+// firstMatchingRule returns the first configured rule that matches a table, or nil.
+func (r *Router) firstMatchingRule(table string) *rule {
 	if isStoreBookkeepingTable(table) {
 		return nil
 	}
 
-	schema, name := source.SplitName(table)
-	for _, r := range rules {
-		if r.match.matchesParts(table, schema, name) && (r.match.schema == schema || !slices.Contains(r.Spares, schema)) {
-			return r
+	r.indexOnce.Do(func() {
+		for _, rule := range r.rules {
+			r.index.Add(rule.Match)
 		}
+	})
+
+	schema, name := source.SplitName(table)
+	at := r.index.first(schema, name, r.index.partial, func(at int) bool {
+		rule := r.rules[at]
+		return rule.match.matchesParts(table, schema, name) && (rule.match.schema == schema || !slices.Contains(rule.Spares, schema))
+	})
+	if at < 0 {
+		return nil
 	}
-	return nil
+	return r.rules[at]
 }
 
 // chooseKeyAndPayload returns the columns of a table's message key and payload. `columns` lists the

@@ -174,7 +174,7 @@ func (r *Router) IsPublishedOnlyForStores(table string) bool {
 
 // IsCapturedOnlyByWildcard implements source.TableRules.
 func (r *Router) IsCapturedOnlyByWildcard(table string) bool {
-	rule := firstMatchingRule(r.rules, table)
+	rule := r.firstMatchingRule(table)
 	if rule == nil || rule.Skip || rule.catchAll || rule.match.isLiteral() {
 		return false
 	}
