@@ -13,7 +13,7 @@ const (
 	CauseUnknown    PassCause = ""            // such as DDL, a truncate, a gap or a failover
 	CauseCheck      PassCause = "check"       // no change is known
 	CauseLoggedRows PassCause = "logged_rows" // the WAL or binlog has shown changes of rows
-	CauseRoutineGap PassCause = "routine_gap" // rows may also be gone, as after a missed cascade
+	CauseRoutineGap PassCause = "routine_gap" // rows may also be gone, after a cascade or with a partition
 )
 
 // Merge returns the cause of a pass that serves two requests.

@@ -110,6 +110,8 @@ type Alteration struct {
 	Added []string
 	// Cascaded means that there was no DDL, but a cascade that the source has failed to follow.
 	Cascaded bool
+	// ClearedPartitions means that the DDL has only dropped or truncated partitions.
+	ClearedPartitions bool
 	// DroppedSchema replaces the other fields but Commit if a whole schema was dropped.
 	DroppedSchema string
 	// View or Function replaces the other fields but Commit if that name may have a new definition.
@@ -122,6 +124,7 @@ type Alteration struct {
 func (a *Alteration) Merge(next *Alteration) {
 	a.Dropped = a.Dropped || next.Dropped
 	a.Cascaded = a.Cascaded && next.Cascaded
+	a.ClearedPartitions = a.ClearedPartitions && next.ClearedPartitions
 
 	if len(a.Added) > 0 && len(next.Added) > 0 {
 		a.Added = slices.Concat(a.Added, next.Added)

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 	"unicode"
@@ -52,6 +54,9 @@ type Trace struct {
 	// stored Identity is in this list, it still counts as current, because an empty partition
 	// changes no document.
 	Earlier []string `json:"earlier,omitempty"`
+	// Partitions holds, by OID, the share of each of the oldest partitions in Identity. See
+	// HasOnlyLostPartitions. A stored Trace may lack it.
+	Partitions map[uint32]uint64 `json:"partitions,omitempty"`
 	// UsedIdentity is Identity without the columns that the query cannot use (see Dependency.Used).
 	// DDL that leaves it equal has changed no document. It is "" where Identity is. A stored Trace
 	// may also lack it.
@@ -115,6 +120,25 @@ func (t *Trace) GroupOf(tenant string) *TenantGroup {
 	}
 	return nil
 }
+
+// HasOnlyLostPartitions reports whether partitions have left the query's tables since an earlier
+// trace, and no other DDL has run, except for new empty partitions.
+func (t *Trace) HasOnlyLostPartitions(before *Trace) bool {
+	identity, err := strconv.ParseUint(before.Identity, 16, 64)
+
+	rest := identity
+	for oid, share := range before.Partitions {
+		if _, remains := t.Partitions[oid]; !remains {
+			rest ^= share
+		}
+	}
+
+	expected := FormatIdentity(rest)
+	return err == nil && rest != identity && (t.Identity == expected || slices.Contains(t.Earlier, expected))
+}
+
+// FormatIdentity returns Trace.Identity, given the XOR of the hashes of all relations.
+func FormatIdentity(hash uint64) string { return fmt.Sprintf("%016x", hash) }
 
 // MaxScannedRows is the size above which a table must not be scanned to load one document.
 const MaxScannedRows = 10_000

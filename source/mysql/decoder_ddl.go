@@ -49,6 +49,8 @@ func (h *statementHandler) addAlteredTables(b *source.Batch, s *ddl.Statement) {
 			Table:   table,
 			Dropped: slices.Contains(h.normalizeNames(s.Dropped), table),
 			Added:   s.Added,
+
+			ClearedPartitions: s.ClearsPartitions && s.Change == nil,
 		}
 
 		noted := slicesx.Find(b.Altered, func(a source.Alteration) bool { return a.Table == table })

@@ -3,6 +3,7 @@ package postgres
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -62,6 +63,9 @@ func TestTrace_SchemaFingerprintDetectsRelevantDDL(t *testing.T) {
 		if got := now.Identity != last.Identity && !slices.Contains(now.Earlier, last.Identity); got != step.harmful {
 			t.Errorf("%s: got the identity %s with %v after %s, want a harmful change: %t",
 				step.sql, now.Identity, now.Earlier, last.Identity, step.harmful)
+		}
+		if got, want := now.HasOnlyLostPartitions(last), strings.HasPrefix(step.sql, "DROP TABLE things_0"); got != want {
+			t.Errorf("%s: got only lost partitions: %t, want %t", step.sql, got, want)
 		}
 		last = now
 	}

@@ -34,6 +34,22 @@ func TestHandleDDL_StartsPassForMissedCascadeThatMatters(t *testing.T) {
 	}
 }
 
+func TestHandleDDL_TellsClearedPartitionsFromOtherDDL(t *testing.T) {
+	for withOtherDDL, want := range map[bool]string{false: "has lost the rows of a partition", true: "was altered or replaced"} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newTrackerFixture(t)
+			r.start()
+
+			ddl := source.Alteration{Table: variants, ClearedPartitions: true, Commit: source.Commit{Pos: "x"}}
+			ddl.Merge(&source.Alteration{ClearedPartitions: !withOtherDDL})
+			r.HandleDDL([]source.Alteration{ddl})
+			r.advance(time.Minute)
+
+			r.wantList("passes", &r.passes, variants+" "+want+" @x")
+		})
+	}
+}
+
 func TestWhyResultMayChangeUnnoticed_NeedsBothProcessesToFollowCascades(t *testing.T) {
 	for _, c := range []struct {
 		volatile, ofStore []string

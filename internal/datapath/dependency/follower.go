@@ -39,8 +39,11 @@ func (t *Tracker) HandleDDL(tables []source.Alteration) {
 }
 
 func describeAlteration(a *source.Alteration) (_ source.PassCause, whatHappened string) {
-	if a.Cascaded {
+	switch {
+	case a.Cascaded:
 		return source.CauseRoutineGap, "may have been changed by a cascade that was not followed"
+	case a.ClearedPartitions:
+		return source.CauseRoutineGap, "has lost the rows of a partition"
 	}
 	return source.CauseUnknown, "was altered or replaced"
 }

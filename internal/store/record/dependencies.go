@@ -24,7 +24,15 @@ func (gen *Generation) HasStartedLoading() bool {
 // An absent revision is unknown, and requests nothing.
 func (gen *Generation) setTrace(now *source.Trace) {
 	before := gen.Trace
+	wasSettled := before != nil && gen.HasStartedLoading() && !gen.HasUnhandledSchemaChange()
 	gen.Trace = now
+
+	// Only the two traces can tell this routine gap from other DDL.
+	if wasSettled && now.HasOnlyLostPartitions(before) {
+		gen.request(Request{Why: "a partition has left a table that the query reads", Cause: source.CauseRoutineGap})
+		gen.Identity = now.Identity
+		gen.UsedIdentity = now.UsedIdentity
+	}
 
 	revised := before != nil && before.Revision != "" && now.Revision != "" && before.Revision != now.Revision
 	if revised && now.Fingerprint == gen.Followed && gen.HasStartedLoading() {

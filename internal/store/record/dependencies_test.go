@@ -66,6 +66,47 @@ func TestSchemaChange_StaysPendingUntilPipelineUsesNewSchema(t *testing.T) {
 	}
 }
 
+func TestSchemaChange_IsRoutineIfOnlyPartitionsHaveLeft(t *testing.T) {
+	const table = 0x100
+	trace := func(others uint64, partitions map[uint32]uint64) *source.Trace {
+		for _, share := range partitions {
+			others ^= share
+		}
+		return &source.Trace{Fingerprint: "a", Identity: source.FormatIdentity(others), Partitions: partitions}
+	}
+
+	withEmpty := trace(table, map[uint32]uint64{2: 2, 3: 4})
+	withEmpty.Earlier = []string{source.FormatIdentity(table ^ 2)}
+
+	for name, c := range map[string]struct {
+		traces []*source.Trace
+		want   source.PassCause
+	}{
+		"a drop":                  {[]*source.Trace{trace(table, map[uint32]uint64{2: 2})}, source.CauseRoutineGap},
+		"a drop and an empty one": {[]*source.Trace{withEmpty}, source.CauseRoutineGap},
+		"a swap":                  {[]*source.Trace{trace(table, map[uint32]uint64{2: 2, 3: 4})}, source.CauseUnknown},
+		"a truncate":              {[]*source.Trace{trace(table, map[uint32]uint64{1: 8, 2: 2})}, source.CauseUnknown},
+		"a drop and other DDL":    {[]*source.Trace{trace(2*table, map[uint32]uint64{2: 2})}, source.CauseUnknown},
+		"a drop after other DDL": {
+			[]*source.Trace{trace(2*table, map[uint32]uint64{1: 1, 2: 2}), trace(2*table, map[uint32]uint64{2: 2})}, source.CauseUnknown,
+		},
+	} {
+		gen := &record.Generation{Name: "a", Stage: record.Sent, Trace: trace(table, map[uint32]uint64{1: 1, 2: 2})}
+		gen.MarkDependenciesTracked("")
+		gen.Passes.Requested = nil
+
+		r := &record.Record{Live: gen}
+		for _, next := range c.traces {
+			r.ApplyStoreEvent(&record.Event{Generation: gen.Name, Trace: next}, time.Now())
+		}
+		gen.MarkDependenciesTracked("")
+
+		if got := gen.Passes.Requested; got == nil || got.Cause != c.want {
+			t.Errorf("%s: got the request %+v, want the cause %q", name, got, c.want)
+		}
+	}
+}
+
 func TestSameQueryDependencies_IgnoresWhetherPartitionIsEmpty(t *testing.T) {
 	stored := &source.Trace{Identity: "2", Earlier: []string{"1"}}
 

@@ -3,8 +3,9 @@ package query
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
+	"encoding/binary"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
@@ -17,6 +18,10 @@ import (
 // query's tables normally triggers a pass. Adding empty partitions does not, as long as at most
 // this many were added since the last check (see source.Trace.Earlier).
 const maxNewPartitions = 64
+
+// maxListedPartitions bounds source.Trace.Partitions, which is stored. Retention removes the oldest
+// partitions. The loss of another counts as any other DDL.
+const maxListedPartitions = 256
 
 // relationRowsSQL returns a row for each of the given tables, their partitions and their
 // children. DDL on a relation changes its row. The newest relations come first. For the first $3
@@ -33,7 +38,7 @@ const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 		UNION SELECT i.inhrelid, concat(i.inhparent, '/', i.xmin)
 			FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname, concat_ws(' ', c.oid, c.relfilenode, c.relnamespace, quote_ident(c.relname), t.link),
-		a.versions, a.names,
+		a.versions, a.names, c.oid, c.relispartition,
 		CASE WHEN c.relispartition AND row_number() OVER (ORDER BY c.oid DESC, t.link) <= $3
 			THEN coalesce(pg_relation_size(c.oid) = 0, false) ELSE false END
 	FROM tree t JOIN pg_class c ON c.oid = t.oid JOIN pg_namespace n ON n.oid = c.relnamespace
@@ -48,12 +53,15 @@ type relationRow struct {
 	Storage          string
 	Versions         []string // of each column
 	Columns          []string // "" for a dropped column
+	OID              uint32
+	IsPartition      bool
 	IsEmptyPartition bool
 }
 
-// describe returns the text that is hashed. Another format would start a pass after an upgrade.
-func (r *relationRow) describe(versions []string) string {
-	return r.Storage + " {" + strings.Join(versions, ",") + "}"
+// hash hashes the relation with some columns. Another format would start a pass after an upgrade.
+func (r *relationRow) hash(versions []string) uint64 {
+	sum := sha256.Sum256([]byte(r.Storage + " {" + strings.Join(versions, ",") + "}"))
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // usedVersions returns the versions of the columns that the query may use. A dropped column has
@@ -88,33 +96,25 @@ func fingerprintTables(ctx context.Context, conn *pgx.Conn, t *source.Trace, ten
 		return fmt.Errorf("reading the catalog rows of the query's tables: %w", err)
 	}
 
-	var all, used relationSetHash
-	for _, r := range relations {
-		all.addOrRemoveRelation(r.describe(r.Versions))
-		used.addOrRemoveRelation(r.describe(r.usedVersions(t)))
+	// The hash of a set of relations is the XOR of their hashes, so that one can also be removed.
+	var all, used uint64
+	t.Partitions = map[uint32]uint64{}
+	for _, r := range slices.Backward(relations) {
+		all ^= r.hash(r.Versions)
+		used ^= r.hash(r.usedVersions(t))
+
+		if r.IsPartition && len(t.Partitions) < maxListedPartitions {
+			t.Partitions[r.OID] ^= r.hash(r.Versions)
+		}
 	}
-	t.Identity = all.String()
-	t.UsedIdentity = used.String()
+	t.Identity = source.FormatIdentity(all)
+	t.UsedIdentity = source.FormatIdentity(used)
 
 	for _, r := range relations {
 		if r.IsEmptyPartition {
-			all.addOrRemoveRelation(r.describe(r.Versions))
-			t.Earlier = append(t.Earlier, all.String())
+			all ^= r.hash(r.Versions)
+			t.Earlier = append(t.Earlier, source.FormatIdentity(all))
 		}
 	}
 	return nil
 }
-
-// relationSetHash is the hash of a set of relations. It is the XOR of their hashes, so that a
-// relation can also be removed.
-type relationSetHash [8]byte
-
-// addOrRemoveRelation adds the relation to the set, or removes it if it is already in the set.
-func (s *relationSetHash) addOrRemoveRelation(relation string) {
-	hash := sha256.Sum256([]byte(relation))
-	for i := range s {
-		s[i] ^= hash[i]
-	}
-}
-
-func (s *relationSetHash) String() string { return hex.EncodeToString(s[:]) }
