@@ -275,6 +275,8 @@ func (c *tableChecker) checkRowImages() {
 			continue // check T03 reports this error
 		}
 
+		c.checkGeneratedColumns(t, wanted)
+
 		key := c.sel.Key(t.FullName, t.Key())
 		touches := c.sel.ColumnsReferencingParents(t.FullName)
 		var lacks, json []string
