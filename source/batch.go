@@ -2,8 +2,11 @@ package source
 
 import "time"
 
-// minArenaBytes is the minimum size of a batch's arenas.
-const minArenaBytes = 4 << 10
+// The sizes of a batch's arenas. Only a large value gets more, and only until Reset.
+const (
+	minArenaBytes = 4 << 10
+	maxArenaBytes = 2 * MaxBatchBytes
+)
 
 // Batch is a sequence of changes in commit order.
 //
@@ -30,13 +33,17 @@ type Batch struct {
 	size   int
 }
 
-// Reset empties the batch and keeps its memory. Its earlier changes are no longer valid.
+// Reset empties the batch, and keeps its usual memory. Its earlier changes are no longer valid.
 func (b *Batch) Reset() {
 	clear(b.Changes) // drops references to tables of older schemas
 	b.Changes = b.Changes[:0]
 	b.Altered = b.Altered[:0]
 	b.Pos = ""
 	b.Behind = 0
+
+	if b.size > maxArenaBytes {
+		b.values, b.bytes = nil, nil
+	}
 
 	b.size = 0
 	b.values = b.values[:0]
@@ -66,7 +73,7 @@ func (b *Batch) AllocRow(n int) []Value {
 // CopyToArena returns a copy of p, which is valid until Reset.
 func (b *Batch) CopyToArena(p []byte) []byte {
 	if len(b.bytes)+len(p) > cap(b.bytes) {
-		b.bytes = make([]byte, 0, max(len(p), 2*cap(b.bytes), minArenaBytes))
+		b.bytes = make([]byte, 0, max(len(p), min(2*cap(b.bytes), maxArenaBytes), minArenaBytes))
 	}
 	at := len(b.bytes)
 	b.bytes = append(b.bytes, p...)

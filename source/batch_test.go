@@ -1,8 +1,10 @@
 package source
 
 import (
+	"runtime"
 	"testing"
 	"time"
+	"weak"
 )
 
 func TestBatchLinger_WaitsForMoreChangesOnlyWhenLaggingOrBusy(t *testing.T) {
@@ -45,4 +47,18 @@ func TestBatchLinger_WaitsForMoreChangesOnlyWhenLaggingOrBusy(t *testing.T) {
 			t.Errorf("%s: got ready: %t, want %t", c.name, got, c.want)
 		}
 	}
+}
+
+func TestBatch_KeepsNoLargeValue(t *testing.T) {
+	var b Batch
+	row := b.AllocRow(1)
+	row[0].Bytes = b.CopyToArena(make([]byte, 5*MaxBatchBytes))
+	value := weak.Make(&row[0].Bytes[0])
+
+	b.Reset()
+	runtime.GC()
+	if value.Value() != nil {
+		t.Error("got the large value kept after a reset, want it freed")
+	}
+	runtime.KeepAlive(&b)
 }

@@ -41,7 +41,7 @@ type Statement interface {
 	// Run runs the query for the given keys. For each result row, it calls the callback with the
 	// index of the row's key in keys. The keys must match exactly (see ValuesHaveSameText). Run
 	// returns a RowError if a single row may have caused the failure and the connection is still
-	// usable. For guard, see source.Guard.
+	// usable. For guard, see source.Guard. It obeys source.RowLimitOf.
 	Run(ctx context.Context, keys []Key, guard []source.Commit, found func(n int, fields []source.Field)) error
 	// Renew replaces the plan, with far fewer round trips than Conn.Prepare. It returns ErrOutdated
 	// if the table's key or the query's columns may have changed.
@@ -242,6 +242,10 @@ func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
 		}
 		return nil
 	})
+
+	if errors.Is(err, source.ErrRowTooLarge) { // unlike a RowError, it has closed the connection
+		failed, err = &RowError{Err: source.ErrRowTooLarge}, nil
+	}
 
 	switch half := (end - start) / 2; {
 	case l.callbackErr != nil:

@@ -13,6 +13,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -192,7 +193,7 @@ func (l *Loader[C]) withPooledConn(ctx context.Context, do connUse[C]) error {
 		// Retrying on a new connection handles anything that may have happened since the last use:
 		// a server restart, a failover, or an ALTER TABLE that invalidated a prepared statement.
 		err := l.runOnConn(ctx, k, checkpoint, do)
-		if isUsableAfter(err) || ctx.Err() != nil || errors.Is(err, errNoResponse) || errors.Is(err, source.ErrLocked) {
+		if isUsableAfter(err) || ctx.Err() != nil || wouldRecur(err) {
 			return l.db.Explain(err)
 		}
 	}
@@ -248,6 +249,12 @@ func (l *Loader[C]) runOnConn(ctx context.Context, k *pooledConn[C], checkpoint 
 	}
 
 	return err
+}
+
+// wouldRecur reports whether a new connection would meet the same error.
+func wouldRecur(err error) bool {
+	causes := []error{errNoResponse, source.ErrLocked, source.ErrLargeRow, source.ErrRowTooLarge}
+	return slices.ContainsFunc(causes, func(cause error) bool { return errors.Is(err, cause) })
 }
 
 func isUsableAfter(err error) bool { return err == nil || errors.Is(err, source.ErrNotVisible) }

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -118,7 +119,9 @@ func (mr *messageReader) fillBuffer() error {
 	case need > len(mr.buf): // one row larger than the buffer
 		mr.moveUnreadTo(make([]byte, need))
 	case len(mr.buf) > readBufferSize && need <= readBufferSize && mr.to-mr.from <= readBufferSize:
+		dropped := len(mr.buf)
 		mr.moveUnreadTo(make([]byte, readBufferSize))
+		source.FreeIfHuge(dropped)
 	case mr.from > 0:
 		mr.moveUnreadTo(mr.buf)
 	}

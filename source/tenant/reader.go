@@ -184,7 +184,7 @@ func (r *Reader) run(ctx context.Context, name string, do func(*access) error) (
 		return false, err
 	}
 	err = do(a)
-	if err == nil || ctx.Err() != nil || errors.Is(err, source.ErrNotVisible) {
+	if err == nil || ctx.Err() != nil || errors.Is(err, source.ErrNotVisible) || errors.Is(err, source.ErrLargeRow) {
 		return true, err
 	}
 

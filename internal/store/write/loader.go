@@ -140,7 +140,7 @@ func (l *Loader) LoadInSlot(
 	for len(docs) > 0 {
 		l.renewOldMark(ctx)
 		part := nextChunkToLoad(docs, int(maxDocs), listed)
-		done, err := l.loadPart(ctx, part, &maxDocs, use)
+		done, err := l.loadPartOfAnySize(ctx, part, &maxDocs, use)
 		if err != nil {
 			return err
 		}
@@ -174,8 +174,11 @@ func (l *Loader) loadPart(
 		age = l.batch.age()
 	}
 
+	isTooLarge := errors.Is(err, errBatchTooLarge) || errors.Is(err, source.ErrLargeRow)
+	isTooOld := err == nil && age > target.MaxLoadToWriteDelay
+
 	switch {
-	case errors.Is(err, errBatchTooLarge), err == nil && age > target.MaxLoadToWriteDelay && len(part) > 1:
+	case (isTooLarge || isTooOld) && len(part) > 1:
 		// The part was too large for memory, or took so long to load that its documents may be
 		// stale. Retry with half as many documents.
 		*maxDocs = int64(len(part) / 2)
@@ -183,7 +186,7 @@ func (l *Loader) loadPart(
 		return 0, nil
 	case err != nil:
 		return 0, err
-	case age > target.MaxLoadToWriteDelay:
+	case isTooOld:
 		return 0, fmt.Errorf("a document was read from the database %s ago and may be stale, so it will be reloaded before it is written",
 			age.Round(time.Second))
 	case len(part) == int(*maxDocs) && size < limit/4:
@@ -220,10 +223,21 @@ func (l *Loader) LoadBodies(ctx context.Context, docs []target.Document, limit i
 	rejected = map[string]error{}
 	defer l.cfg.Meter.waitFor(record.OnDatabase)()
 
+	rowLimit := source.RowLimitOf(ctx)
 	var scratch []byte
 	set := func(d *target.Document, fields []source.Field, why error) error {
-		if why == nil {
-			scratch, why = l.encode(scratch[:0], fields)
+		estimate := estimateLargeDocument(fields)
+		if estimate > rowLimit.Bytes {
+			why = rowLimit.Exceeded
+		}
+
+		switch {
+		case errors.Is(why, source.ErrLargeRow):
+			return why
+		case errors.Is(why, source.ErrRowTooLarge):
+			why = target.ContentError{Err: source.ErrRowTooLarge}
+		case why == nil:
+			scratch, why = l.encode(slices.Grow(scratch[:0], estimate), fields)
 		}
 		if why != nil {
 			rejected[d.ID] = why
@@ -235,7 +249,11 @@ func (l *Loader) LoadBodies(ctx context.Context, docs []target.Document, limit i
 			return errBatchTooLarge
 		}
 
-		d.Body = slices.Clone(scratch)
+		if estimate > 0 { // a copy would be large
+			d.Body, scratch = scratch, nil
+		} else {
+			d.Body = slices.Clone(scratch)
+		}
 		delete(rejected, d.ID)
 		return nil
 	}

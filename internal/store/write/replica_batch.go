@@ -199,6 +199,8 @@ func (b *replicaBatch) Load(ctx context.Context, keys []string, each func(int, [
 	switch {
 	case stopped != nil:
 		return stopped
+	case errors.Is(failed, source.ErrLargeRow):
+		return failed
 	case failed != nil:
 		b.hasFailed = true
 		err := b.primary.documents.Load(ctx, keys, each)

@@ -69,8 +69,9 @@ const (
 // Pool grants less as it empties. It never blocks, so a store whose target hangs makes the
 // batches of the other stores smaller, but stops none.
 type Pool struct {
-	mu   sync.Mutex
-	used int
+	mu    sync.Mutex
+	used  int
+	large Slots // see largeTurn
 }
 
 // Take reserves and returns up to MaxBytes.

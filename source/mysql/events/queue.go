@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // ErrClosed is returned by calls that were waiting when the stream was closed.
@@ -95,7 +96,10 @@ func (q *Queue) Pop() (e Event, ok bool, err error) {
 	if n := q.taken.declaredSize(); n > 0 {
 		q.bytes -= n
 		q.recycle(q.taken.Raw)
+
+		dropped := cap(q.taken.Raw)
 		q.taken = Event{}
+		source.FreeIfHuge(dropped)
 		wait.Notify(q.room)
 	}
 

@@ -80,6 +80,9 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 		return s.classifyRunError(err)
 	}
 
+	limit := source.RowLimitOf(ctx)
+	s.c.packet.Limit = limit
+
 	asked := newKeyIndex(keys)
 	var unusable error
 	err = s.session.RunOrCloseOnCancel(ctx, func() error {
@@ -92,10 +95,13 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, _ []s
 		_ = stmt.Close() // COM_STMT_CLOSE has no response; the next use detects a broken connection
 		return err
 	})
-	if err != nil {
+
+	switch {
+	case errors.Is(err, limit.Exceeded):
+		return limit.Exceeded
+	case err != nil:
 		return s.classifyRunError(err)
 	}
-
 	return unusable
 }
 
@@ -120,8 +126,19 @@ func (s *documentStatement) execute(stmt *client.Stmt, each func([]source.Value)
 		if err == nil {
 			each(row)
 		}
+		if len(raw) > source.MaxBatchBytes {
+			s.forgetRow()
+		}
 		return err
 	})
+}
+
+// forgetRow drops all references to a large row, which an idle connection would otherwise keep.
+func (s *documentStatement) forgetRow() {
+	s.c.buffer = rows.Buffer{}
+	for i := range s.fields {
+		s.fields[i].Value = source.Value{}
+	}
 }
 
 // readColumns reads the column definitions at the start of a result set. It fails if they no longer
@@ -133,7 +150,7 @@ func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
 	if err := packet.ReadPacket(conn); err != nil {
 		return nil, err
 	}
-	if n, _, _ := mysql.LengthEncodedInt(*packet); n != uint64(len(s.columns)) {
+	if n, _, _ := mysql.LengthEncodedInt(packet.Bytes); n != uint64(len(s.columns)) {
 		return nil, rows.ErrAltered
 	}
 
@@ -143,7 +160,7 @@ func (s *documentStatement) readColumns() (*rows.SelectRowDecoder, error) {
 		if err := packet.ReadPacket(conn); err != nil {
 			return nil, err
 		}
-		if err := f.Parse([]byte(*packet)); err != nil {
+		if err := f.Parse(packet.Bytes); err != nil {
 			return nil, err
 		}
 

@@ -8,6 +8,8 @@ import (
 
 	"github.com/go-mysql-org/go-mysql/client"
 	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Prepare prepares a statement. Only the results of prepared statements come in the binary
@@ -53,29 +55,42 @@ func SendExecute(conn *client.Conn, stmt *client.Stmt) error {
 const maxKeptPacket = 1 << 20
 
 // PacketBuffer is a reusable buffer for one packet.
-type PacketBuffer []byte
+type PacketBuffer struct {
+	Bytes []byte
+	// Limit, unless it is zero, fails the read of a larger packet, which breaks the connection.
+	Limit source.RowLimit
+
+	isExceeded bool // go-mysql returns only the text of Write's error
+}
 
 // Write implements io.Writer.
 func (p *PacketBuffer) Write(b []byte) (int, error) {
-	*p = append(*p, b...)
+	if p.isExceeded = p.Limit.Bytes > 0 && len(p.Bytes)+len(b) > p.Limit.Bytes; p.isExceeded {
+		return 0, p.Limit.Exceeded
+	}
+
+	p.Bytes = append(p.Bytes, b...)
 	return len(b), nil
 }
 
 // ReadPacket reads a packet into p. An error packet is returned as an error.
 func (p *PacketBuffer) ReadPacket(conn *client.Conn) error {
-	if cap(*p) > maxKeptPacket {
-		*p = nil
+	if cap(p.Bytes) > maxKeptPacket {
+		p.Bytes = nil
 	}
-	*p = (*p)[:0]
+	p.Bytes = p.Bytes[:0]
 
-	if err := conn.ReadPacketTo(p); err != nil {
+	switch err := conn.ReadPacketTo(p); {
+	case p.isExceeded:
+		return p.Limit.Exceeded
+	case err != nil:
 		return err
 	}
-	if len(*p) == 0 {
+	if len(p.Bytes) == 0 {
 		return errors.New("the server sent an empty packet")
 	}
-	if (*p)[0] == mysql.ERR_HEADER {
-		return conn.HandleErrorPacket(*p)
+	if p.Bytes[0] == mysql.ERR_HEADER {
+		return conn.HandleErrorPacket(p.Bytes)
 	}
 
 	return nil
@@ -91,17 +106,17 @@ func (p *PacketBuffer) ReadRows(conn *client.Conn, onRow func(row []byte) error)
 			return err
 		}
 
-		switch (*p)[0] {
+		switch p.Bytes[0] {
 		case mysql.OK_HEADER:
-			if err := onRow((*p)[1:]); err != nil {
+			if err := onRow(p.Bytes[1:]); err != nil {
 				return err
 			}
 		case mysql.EOF_HEADER:
-			if !first || len(*p) != eofPacketSize {
+			if !first || len(p.Bytes) != eofPacketSize {
 				return nil
 			}
 		default:
-			return fmt.Errorf("the server sent a row that begins with the unexpected byte %#x", (*p)[0])
+			return fmt.Errorf("the server sent a row that begins with the unexpected byte %#x", p.Bytes[0])
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
@@ -25,6 +26,12 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commi
 	for i := range arrays {
 		arrays[i] = encodeTextArray(keys, i)
 	}
+
+	// The client closes the connection at a larger row.
+	limit := source.RowLimitOf(ctx)
+	frontend := s.conn.PgConn().Frontend()
+	frontend.SetMaxBodyLen(limit.Bytes)
+	defer frontend.SetMaxBodyLen(source.MaxRowBytes)
 
 	results, err := execGuarded(ctx, s.conn, commits, func(batch *pgconn.Batch) {
 		if s.timeout > 0 {
@@ -62,14 +69,27 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, commi
 		}
 		for readErr == nil && rows.NextRow() {
 			readErr = s.emitRowIfKeyMatches(rows.Values(), keys, found)
+			s.forgetRow(rows.Values())
 		}
 		_, _ = rows.Close() // results.Close returns the same error
 	}
 
-	if err := results.Close(); err != nil {
+	switch err := results.Close(); {
+	case errors.As(err, new(*pgproto3.ExceededMaxBodyLenErr)):
+		return limit.Exceeded
+	case err != nil:
 		return s.classifyRunError(err)
 	}
 	return readErr
+}
+
+// forgetRow drops all references to a row, or an idle connection would keep a large one.
+func (s *documentStatement) forgetRow(row [][]byte) {
+	clear(row)
+	s.row.Reset()
+	for i := range s.fields {
+		s.fields[i].Value = source.Value{}
+	}
 }
 
 // emitRowIfKeyMatches decodes a row and passes it to found, unless its key differs from the
@@ -79,11 +99,6 @@ func (s *documentStatement) emitRowIfKeyMatches(row [][]byte, keys []documents.K
 	if err != nil || n < 1 || n > len(keys) {
 		return fmt.Errorf("reading documents: the server returned a row for key number %q, which is not one of the %d requested keys", row[0], len(keys))
 	}
-
-	if s.row.Size() > source.MaxBatchBytes {
-		*s.row = source.Batch{} // free the memory of a large document
-	}
-	s.row.Reset()
 
 	for i, part := range s.keyParts {
 		if value, err := s.decodeValue(part.decode, row[part.at]); err != nil || !documents.ValuesHaveSameText(value, keys[n-1][i]) {
