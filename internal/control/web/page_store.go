@@ -108,11 +108,14 @@ func costRows(c *api.StoreCost) []costRow {
 		return costRow{work, health.FormatConnections(recent, c.RecentSeconds), fmt.Sprintf("%.1f s", total)}
 	}
 
-	return []costRow{
+	rows := []costRow{
 		row("Database: changes", c.Recent.Changes, c.Total.Changes),
 		row("Database: lookups", c.Recent.Lookups, c.Total.Lookups),
 		row("Database: loads", c.Recent.Loads, c.Total.Loads),
 		row("Database: passes", c.Recent.Passes, c.Total.Passes),
-		row("Target", c.Recent.Target, c.Total.Target),
 	}
+	if c.Total.Replica > 0 {
+		rows = append(rows, row("Database: of these, on the read replica", c.Recent.Replica, c.Total.Replica))
+	}
+	return append(rows, row("Target", c.Recent.Target, c.Total.Target))
 }
