@@ -39,7 +39,7 @@ func (s *Store) HasUnrepairedDocuments() bool {
 		return false
 	}
 
-	return v.Differences()-v.Repaired > int64(len(s.Rejected)) || slices.ContainsFunc(v.Examples, func(id string) bool {
+	return v.Remaining() > int64(len(s.Rejected)) || slices.ContainsFunc(v.Examples, func(id string) bool {
 		return !slices.ContainsFunc(s.Rejected, func(r record.Rejection) bool { return r.ID == id })
 	})
 }

@@ -75,7 +75,7 @@ func collectStoreState(out samples, s *api.Store) {
 		"The highest staleness at which the store is healthy. Work that is postponed on purpose raises it.")
 
 	out.gauge("store_refused", float64(rejected), "Documents that the query cannot build or the target rejects. The count is capped at 101.")
-	out.gaugeIfKnown("store_differences", float64(s.Verification.Unrepaired()),
+	out.gaugeIfKnown("store_differences", float64(s.Verification.Outstanding().Remaining()),
 		"Documents that the last verification found wrong and did not repair.")
 	out.counter("store_drift_total", float64(drift.Documents),
 		"Stale documents that background passes found and no change explains, since the last reindex.")

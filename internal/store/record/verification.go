@@ -48,6 +48,14 @@ type Counts struct {
 // Differences returns the number of missing, different and extra documents.
 func (c *Counts) Differences() int64 { return c.Missing + c.Different + c.Extra }
 
+// Remaining returns the number of differences that were not repaired. c may be nil.
+func (c *Counts) Remaining() int64 {
+	if c == nil {
+		return 0
+	}
+	return c.Differences() - c.Repaired
+}
+
 // Summary formats the counts, without the examples.
 func (c *Counts) Summary() string {
 	text := fmt.Sprintf("%s checked: %s missing, %s different, %s extra",
@@ -64,7 +72,7 @@ func (v *Verification) Unrepaired() int64 {
 	if v == nil || v.Superseded {
 		return 0
 	}
-	return v.Differences() - v.Repaired
+	return v.Remaining()
 }
 
 // Outstanding returns the latest result if it has differences that may still exist, or else nil. v
