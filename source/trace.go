@@ -36,6 +36,9 @@ type Tracer interface {
 // keeps the server's catalog caches warm. It is not safe for concurrent use.
 type TraceSession interface {
 	AnalyzeDependencies(ctx context.Context, q Query) (*Trace, error)
+	// CatalogVersion returns a text that changes with any DDL that can affect an analysis, and when
+	// a table has grown tenfold. It may also change in vain, and is "" if it is unknown.
+	CatalogVersion(ctx context.Context) (string, error)
 	Close(ctx context.Context)
 }
 

@@ -16,11 +16,61 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ErrUnknownTables means that a store's SQL query is valid, but the database does not reveal which
-// tables the query reads. Config.CheckQuery may return an error that wraps it.
+// ErrUnknownTables means that a store's SQL query is valid, but its analysis has failed.
+// Config.CheckQuery may return an error that wraps it.
 var ErrUnknownTables = errors.New("kafkasync cannot determine which tables the query reads")
 
 var errNotAnalyzed = errors.New("the query has not been analyzed yet")
+
+// analysisFailure tells a passing failure of the query's analysis from a lasting one. Only after a
+// lasting one may the query run although nothing is known about its cost.
+type analysisFailure struct {
+	since     time.Time // zero unless the last checkQuery has met ErrUnknownTables
+	isLasting bool
+}
+
+// record takes the error of Config.CheckQuery, which may be nil. An outage of the database fails
+// the query itself, so its time does not count.
+func (f *analysisFailure) record(err error) {
+	if !errors.Is(err, ErrUnknownTables) {
+		*f = analysisFailure{}
+		return
+	}
+
+	f.since = cmp.Or(f.since, time.Now())
+	f.isLasting = isRefusal(err) || time.Since(f.since) >= checkQueryInterval
+}
+
+// isRefusal reports whether the database has rejected a statement, and would do so again.
+func isRefusal(err error) bool {
+	return errors.As(err, new(*source.QueryError)) || errors.As(err, new(*source.DeniedError))
+}
+
+func (s *Store) isAnalysisImpossible() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.analysisFailure.isLasting
+}
+
+// queryChecker is the task that runs checkQuery. It keeps only the result of a complete analysis
+// for checkQueryInterval.
+type queryChecker struct {
+	store *Store
+	due   time.Time
+}
+
+func (c *queryChecker) checkIfDue(ctx context.Context) error {
+	began := time.Now()
+	if began.Before(c.due) {
+		return nil
+	}
+
+	err := c.store.checkQuery(ctx)
+	if err == nil && !c.store.isAnalysisImpossible() {
+		c.due = began.Add(checkQueryInterval - analysisInterval/2) // the task runs each analysisInterval
+	}
+	return err
+}
 
 // checkQuery analyzes the store's SQL query, and updates the warnings about it. If the analysis
 // finds an error, such as a full scan of a large table for each document, the store stops running
@@ -32,6 +82,8 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	s.analysisFailure.record(err)
+
 	switch {
 	case err == nil:
 	case !errors.Is(err, ErrUnknownTables), ctx.Err() != nil:
@@ -40,6 +92,8 @@ func (s *Store) checkQuery(ctx context.Context) error {
 		// This analysis has failed, and an earlier analysis blocked the query as harmful. Keep the
 		// query blocked: the query's load on the database may be the cause of this failure.
 		return s.queryErr
+	case !s.analysisFailure.isLasting:
+		return err
 	default:
 		found = append(found, finding.WarningOf(finding.Dependencies, err))
 	}
@@ -97,8 +151,8 @@ func (s *Store) whyQueryMustNotRun(query string) error {
 }
 
 const (
-	// analysisInterval is how often the store asks the database again which tables its query reads.
-	// It bounds how late a replaced view is noticed.
+	// analysisInterval is how often the store asks the database whether its query may read other
+	// tables now. It bounds how late a replaced view is noticed.
 	analysisInterval = 30 * time.Second
 	// analysisRetryInterval replaces analysisInterval while the Raft state does not list the
 	// query's tables, and while the target does not fit the query.
@@ -108,7 +162,8 @@ const (
 // analyzer is the task that follows migrations of the query's tables.
 type analyzer struct {
 	gen        *generation
-	analyzedAt time.Time
+	analyzedAt time.Time // or when the last analysis was found to be current
+	last       lastAnalysis
 }
 
 // refreshDependencies determines which tables the query reads, and reports them to the leader. It
@@ -123,16 +178,25 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 		return nil
 	}
 
-	a.analyzedAt = time.Now()
+	// The next look counts from when the version was read, so a shared one delays nothing, and the
+	// stores of a pipeline fall into step.
+	version := CatalogVersion{ReadAt: time.Now()}
+	if settled && !awaited {
+		version = a.readCatalogVersion(ctx)
+	}
+	a.analyzedAt = version.ReadAt
 	s.analysisDue.Store(a.analyzedAt.Add(analysisInterval).UnixNano())
 
-	trace, err := a.analyze(ctx, known)
+	trace, err := a.last.renew(version.Text, func() (*source.Trace, error) { return a.analyze(ctx, known) })
+	lacksTables := a.gen.def.Tenants == nil && (known.Trace == nil || len(known.Trace.Tables) == 0)
+
 	switch {
 	case err == nil:
-	case ctx.Err() == nil && a.gen.def.Tenants == nil && (known.Trace == nil || len(known.Trace.Tables) == 0):
+	case lacksTables && ctx.Err() == nil && (isRefusal(err) || s.isAnalysisImpossible()):
 		why := record.Truncate(fmt.Sprintf("%v: %v", ErrUnknownTables, err), record.MaxReasonBytes)
 		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{why}})
-	case awaited:
+	case awaited, lacksTables:
+		a.analyzedAt = time.Time{}
 		return fmt.Errorf("analyzing the store's query: %w", err)
 	default:
 		s.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", a.gen.name, "err", err)

@@ -51,6 +51,8 @@ type Config struct {
 	CheckQuery func(ctx context.Context) ([]kafkasync.Finding, error)
 	// Trace determines which tables a query depends on.
 	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)
+	// CatalogVersion returns a recent version of the database's catalog. It may be nil.
+	CatalogVersion func(ctx context.Context) CatalogVersion
 	// Report sends the store's status to the cluster's leader, which responds with the store's
 	// current state. Calls never overlap.
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
@@ -97,6 +99,7 @@ type Store struct {
 	queryWarnings    condition.Set            // from checkQuery
 	queueWarnings    []kafkasync.Fault        // from Queue.Trim
 	queryErr         error                    // why the configured query must not run; nil if it may
+	analysisFailure  analysisFailure          // see checkQuery
 	queryChangeCheck queryChangeCheck         // set if the configured query would overwrite documents
 	targetOK         bool                     // the target has passed Writer.TryWrite
 }
@@ -340,7 +343,7 @@ func (s *Store) runChecksUntilPaused(ctx context.Context) {
 		tasks.Go(func() { s.repeatTask(ctx, taskKey{name: name}, every, run) })
 	}
 	start(ctx, probeTask, checkQueryInterval, s.probeTarget)
-	start(ctx, queryTask, checkQueryInterval, s.checkQuery)
+	start(ctx, queryTask, analysisInterval, (&queryChecker{store: s}).checkIfDue)
 	start(ctx, "hand over", afterReport, (&handover{store: s}).check)
 	start(ctx, cleanupTask, afterReport, s.removeReplacedGenerations)
 	start(s.meter.Charging(ctx, write.Loads), "count new query", afterReport, s.blockDestructiveQueryChange)

@@ -424,7 +424,7 @@ func TestCheckQuery_BlocksQueryThatWouldOverloadDatabase(t *testing.T) {
 }
 
 func TestCheckQuery_BlocksOnlyNewQueryForItsTimeZone(t *testing.T) {
-	for _, analysisErr := range []error{nil, ErrUnknownTables} {
+	for _, analysisErr := range []error{nil, fmt.Errorf("%w: %w", ErrUnknownTables, &source.QueryError{Err: errors.New("denied")})} {
 		store := newWriteFixture(nil).generation.store
 		store.cfg.CheckQuery = func(context.Context) ([]kafkasync.Finding, error) {
 			return []kafkasync.Finding{finding.Warning(finding.TimeZone, "the zone differs", "", "")}, analysisErr

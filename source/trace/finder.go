@@ -68,15 +68,23 @@ func (e *LookupError) Error() string { return fmt.Sprintf("%v: %v", source.ErrLo
 // Unwrap returns source.ErrLookupFailed and the cause.
 func (e *LookupError) Unwrap() []error { return []error{source.ErrLookupFailed, e.Err} }
 
+// SessionConn is the connection of a source.TraceSession.
+type SessionConn interface {
+	Conn
+
+	// CatalogVersion is that of source.TraceSession.
+	CatalogVersion(ctx context.Context) (string, error)
+}
+
 // session implements source.TraceSession.
-type session[C Conn] struct {
+type session[C SessionConn] struct {
 	*documents.Loader[C]
 
 	analyze func(context.Context, C, source.Query) (*source.Trace, error)
 }
 
 // NewSession returns a session that calls analyze with a connection to any primary.
-func NewSession[C Conn](
+func NewSession[C SessionConn](
 	newLoader func(checkpoint func() source.Position) *documents.Loader[C],
 	analyze func(context.Context, C, source.Query) (*source.Trace, error),
 ) source.TraceSession {
@@ -87,6 +95,10 @@ func (s session[C]) AnalyzeDependencies(ctx context.Context, q source.Query) (*s
 	return documents.Ask(ctx, s.Loader, func(ctx context.Context, c C) (*source.Trace, error) {
 		return s.analyze(ctx, c, q)
 	})
+}
+
+func (s session[C]) CatalogVersion(ctx context.Context) (string, error) {
+	return documents.Ask(ctx, s.Loader, func(ctx context.Context, c C) (string, error) { return c.CatalogVersion(ctx) })
 }
 
 // Finder implements source.Finder: it finds the documents that changed rows affect, using the

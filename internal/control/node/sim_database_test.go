@@ -281,6 +281,8 @@ func (d *simDatabase) AnalyzeDependencies(_ context.Context, q source.Query) (*s
 
 func (d *simDatabase) NewTraceSession() source.TraceSession { return d }
 
+func (*simDatabase) CatalogVersion(context.Context) (string, error) { return "", nil }
+
 func (*simDatabase) StreamServerID() string { return "" }
 func (*simDatabase) FollowServer(string)    {}
 

@@ -210,6 +210,8 @@ func (*simSchemas) ResultColumns(context.Context, source.Query) ([]source.Result
 
 func (s *simSchemas) NewTraceSession() source.TraceSession { return s }
 
+func (*simSchemas) CatalogVersion(context.Context) (string, error) { return "", nil }
+
 func (*simSchemas) AnalyzeDependencies(_ context.Context, q source.Query) (*source.Trace, error) {
 	schema, _ := source.SplitName(q.Table)
 	all := source.Reads{All: true}

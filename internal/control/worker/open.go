@@ -172,7 +172,8 @@ func (s *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	// While the query runs for some tenants, no finding with a fix for each tenant is kept.
 	found, err := s.DiagnoseTablesReadByQuery(ctx, s.runsForSomeTenants())
 	if err != nil {
-		return s.diagnoseTimeZone(ctx, "the query could not be analyzed"), fmt.Errorf("%w: %w", store.ErrUnknownTables, err)
+		zone, zoneErr := s.diagnoseTimeZone(ctx, "the query could not be analyzed")
+		return zone, cmp.Or(zoneErr, fmt.Errorf("%w: %w", store.ErrUnknownTables, err))
 	}
 
 	// A tenant that lacks an index fails by itself, unless all do.
@@ -223,9 +224,19 @@ func (s *Store) DiagnoseTablesReadByQuery(ctx context.Context, brief bool) (_ []
 		return nil, fmt.Errorf("analyzing the store's query: %w", err)
 	}
 
-	return slices.Concat(
-		query.DiagnoseTableSyncModes(s.Router, q, trace),
-		s.diagnoseFeedbackLoop(ctx, trace),
-		s.diagnoseTimeZone(ctx, trace.TimeZoneUse),
-	), nil
+	loop, err := s.diagnoseFeedbackLoop(ctx, trace)
+	if err != nil {
+		return nil, err
+	}
+
+	zone, err := s.diagnoseTimeZone(ctx, trace.TimeZoneUse)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(query.DiagnoseTableSyncModes(s.Router, q, trace), loop, zone), nil
+}
+
+// mayPass reports whether err, which may be nil, says nothing about a query or its settings.
+func mayPass(err error) bool {
+	return err != nil && (kafkasync.ClassOf(err) == kafkasync.Retry || kafkasync.Unreachable(err))
 }

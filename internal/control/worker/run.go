@@ -143,6 +143,7 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 		CheckQuery:      one.checkQuery,
 		Logger:          r.log.With("store", one.Name),
 		Trace:           one.Loader.AnalyzeDependencies,
+		CatalogVersion:  one.analyzer.catalogVersion,
 		Columns:         one.Loader.ResultColumns,
 		PassShare:       one.PassShare,
 		Budgets:         one.budgets,

@@ -11,17 +11,19 @@ import (
 // diagnoseTimeZone warns if the query may mean something else to the application, whose sessions
 // need not be in UTC. use is source.Trace.TimeZoneUse. A caller that knows the query to be new
 // makes the warning an error.
-func (s *Store) diagnoseTimeZone(ctx context.Context, use string) []kafkasync.Finding {
+func (s *Store) diagnoseTimeZone(ctx context.Context, use string) ([]kafkasync.Finding, error) {
 	if use == "" || s.ConfirmsUTC {
-		return nil
+		return nil, nil
 	}
 
 	zone, err := s.Loader.DefaultTimeZone(ctx)
 	switch {
+	case mayPass(err):
+		return nil, fmt.Errorf("reading the database's time zone: %w", err)
 	case err != nil:
 		zone = fmt.Sprintf("unknown (%v)", err)
 	case zone == "":
-		return nil
+		return nil, nil
 	}
 
 	example := "publish_at <= now() AT TIME ZONE 'Europe/Berlin'"
@@ -34,5 +36,5 @@ func (s *Store) diagnoseTimeZone(ctx context.Context, use string) []kafkasync.Fi
 		"if the application works in the database's time zone, documents have other times or dates, or appear hours early or late",
 		"if the application works in UTC, as Rails and Django do, add time_zone: UTC to the store, which starts no reindex\n"+
 			"otherwise name the time zone in the query, as in "+example+"\n"+
-			"then run: kafkasync reload")}
+			"then run: kafkasync reload")}, nil
 }

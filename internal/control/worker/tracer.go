@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -11,6 +12,9 @@ import (
 // Each `kafkasync store wait` analyzes the query, and an application's test suite runs that command
 // repeatedly.
 const sessionIdleTimeout = 5 * time.Second
+
+// versionLifetime is how long the stores of a pipeline share one reading of the catalog's version.
+const versionLifetime = 15 * time.Second
 
 // serialQueryAnalyzer analyzes one query at a time, so that the stores of a pipeline can share one
 // database connection for that. The stores start together and repeat the analysis at the same
@@ -21,6 +25,7 @@ type serialQueryAnalyzer struct {
 	turn    chan struct{} // guards the other fields
 	session source.TraceSession
 	idle    *time.Timer // closes the session
+	version store.CatalogVersion
 }
 
 func newSerialQueryAnalyzer(t source.Tracer) *serialQueryAnalyzer {
@@ -29,19 +34,52 @@ func newSerialQueryAnalyzer(t source.Tracer) *serialQueryAnalyzer {
 
 // AnalyzeDependencies implements source.Tracer.
 func (s *serialQueryAnalyzer) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
-	select {
-	case s.turn <- struct{}{}:
-		defer func() { <-s.turn }()
-	case <-ctx.Done():
+	if !s.awaitTurn(ctx) {
 		return nil, context.Cause(ctx)
 	}
+	defer func() { <-s.turn }()
 
+	s.openSession(ctx)
+	defer s.idle.Reset(sessionIdleTimeout)
+	return s.session.AnalyzeDependencies(ctx, q)
+}
+
+// catalogVersion implements store.Config.CatalogVersion.
+func (s *serialQueryAnalyzer) catalogVersion(ctx context.Context) store.CatalogVersion {
+	if !s.awaitTurn(ctx) {
+		return store.CatalogVersion{}
+	}
+	defer func() { <-s.turn }()
+
+	if time.Since(s.version.ReadAt) < versionLifetime {
+		return s.version
+	}
+
+	s.openSession(ctx)
+	defer s.idle.Reset(sessionIdleTimeout)
+
+	s.version = store.CatalogVersion{ReadAt: time.Now()}
+	if text, err := s.session.CatalogVersion(ctx); err == nil { // otherwise the stores analyze, and report what fails
+		s.version.Text = text
+	}
+	return s.version
+}
+
+func (s *serialQueryAnalyzer) awaitTurn(ctx context.Context) bool {
+	select {
+	case s.turn <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}
+
+// openSession opens a session unless there is one. The caller has the turn.
+func (s *serialQueryAnalyzer) openSession(ctx context.Context) {
 	if s.session == nil {
 		s.session = s.NewTraceSession()
 		s.idle = time.AfterFunc(sessionIdleTimeout, func() { s.closeDatabaseSession(ctx) })
 	}
-	defer s.idle.Reset(sessionIdleTimeout)
-	return s.session.AnalyzeDependencies(ctx, q)
 }
 
 func (s *serialQueryAnalyzer) closeDatabaseSession(ctx context.Context) {

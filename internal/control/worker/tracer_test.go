@@ -2,6 +2,7 @@ package worker
 
 import (
 	"context"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -21,6 +22,8 @@ type blockingTracer struct {
 }
 
 func (b *blockingTracer) NewTraceSession() source.TraceSession { return b }
+
+func (*blockingTracer) CatalogVersion(context.Context) (string, error) { return "", nil }
 
 func (*blockingTracer) Close(context.Context) {}
 
@@ -55,7 +58,7 @@ func TestQueryAnalyzer_AnalyzesOneQueryAtATime(t *testing.T) {
 type countingSessionTracer struct {
 	source.Tracer
 
-	opened, closed atomic.Int32
+	opened, closed, versions atomic.Int32
 }
 
 func (s *countingSessionTracer) NewTraceSession() source.TraceSession {
@@ -64,6 +67,10 @@ func (s *countingSessionTracer) NewTraceSession() source.TraceSession {
 }
 
 func (s *countingSessionTracer) Close(context.Context) { s.closed.Add(1) }
+
+func (s *countingSessionTracer) CatalogVersion(context.Context) (string, error) {
+	return strconv.Itoa(int(s.versions.Add(1))), nil
+}
 
 func (*countingSessionTracer) AnalyzeDependencies(context.Context, source.Query) (*source.Trace, error) {
 	return &source.Trace{}, nil
@@ -89,6 +96,23 @@ func TestQueryAnalyzer_KeepsItsDatabaseConnectionUntilIdle(t *testing.T) {
 		serial.closeDatabaseSession(t.Context())
 		if counted.opened.Load() != 2 || counted.closed.Load() != 2 {
 			t.Errorf("got %d sessions opened and %d closed, want two", counted.opened.Load(), counted.closed.Load())
+		}
+	})
+}
+
+func TestQueryAnalyzer_SharesCatalogVersionAmongStores(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		serial := newSerialQueryAnalyzer(&countingSessionTracer{})
+		defer serial.closeDatabaseSession(t.Context())
+
+		for _, want := range []string{"1", "2"} {
+			began := time.Now()
+			for range 40 {
+				if got := serial.catalogVersion(t.Context()); got.Text != want || !got.ReadAt.Equal(began) {
+					t.Fatalf("got %v, want the version %s of %s", got, want, began)
+				}
+				wait.For(t.Context(), versionLifetime/40)
+			}
 		}
 	})
 }

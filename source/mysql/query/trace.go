@@ -57,6 +57,19 @@ func analyzeDependencies(ctx context.Context, c *documentConn, q source.Query) (
 	return t, nil
 }
 
+// CatalogVersion implements trace.SessionConn. The server has no version of its catalog, so any
+// logged statement counts as a change.
+func (c *documentConn) CatalogVersion(ctx context.Context) (string, error) {
+	end, err := c.session.EndOfBinlog(ctx)
+	if err != nil {
+		return "", err
+	}
+
+	settings, err := server.QueryRow[string](ctx, c.session, "checking for schema changes",
+		"SELECT CONCAT(@@global.binlog_row_image, ' ', @@session.sql_mode)")
+	return string(end.Encode()) + " " + settings, err
+}
+
 // explainDocumentQuery runs EXPLAIN for loading one document and for loading several, and returns
 // the steps of both plans. MariaDB may choose a full table scan in only one of the two cases.
 func (c *traceCatalog) explainDocumentQuery(ctx context.Context, s *documentStatement) (all []trace.Access, err error) {

@@ -2,7 +2,6 @@ package query
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -159,8 +158,7 @@ func (c *traceCatalog) loadViewDefinition(ctx context.Context, r *trace.Relation
 
 	shown, err := server.QueryRow[struct{ View, SQL string }](ctx, c.session, tracing, "SHOW CREATE VIEW "+r.SQL)
 	// The server may refuse SHOW CREATE VIEW, for example because of a missing privilege.
-	refused := errors.Is(classifyLookupError(err), source.ErrLookupFailed)
-	if err != nil && !refused {
+	if err != nil && !isRefusal(err) {
 		return err
 	}
 
