@@ -151,7 +151,9 @@ func TestRestart_SlowIndexRefreshDoesNotPreventCleanStop(t *testing.T) {
 func TestRestart_StallDuringDrainDoesNotPreventCleanStop(t *testing.T) {
 	simulateEmbedded(t, cache, "max", func(s *simEmbedded) {
 		s.target.latency = 3*time.Second + wait.MaxStall
-		s.changeRows(6)
+
+		// Several rows could arrive in two batches, each of which would stall.
+		s.insert(1)
 		sleep(500 * time.Millisecond) // the checkpoint is ahead of the target
 		s.terminate()
 
