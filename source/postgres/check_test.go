@@ -471,7 +471,7 @@ func TestCheck_ReportsErrorAndRemedyForEachMisconfiguredTable(t *testing.T) {
 			faults.AdviseSkipping(router, "public.cache", "make it logged (ALTER TABLE ... SET LOGGED), which writes it to the WAL once"),
 		`T03 public.notes has no primary key, and its unique index is not its replica identity -> ` +
 			`BEGIN; ALTER TABLE "public"."notes" REPLICA IDENTITY USING INDEX "notes_a_key"; ALTER PUBLICATION "shop" ADD TABLE ONLY "public"."notes"; COMMIT; ` +
-			`-- adds no key, column or index; or set skip: true in a rule for the table`,
+			`-- the index becomes the key, unless you set key: in the table's rule; or set skip: true there`,
 		`T03 public.products has no column "title", which its table rule (match: public.products) refers to -> ` +
 			`correct key:, payload:, touches: or changed: in the table rule; the table's columns are id, name, on_stock, price`,
 		`P12 public.tags cannot be published: its replica identity lacks name -> ` +

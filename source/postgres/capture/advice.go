@@ -67,7 +67,7 @@ func missingKeyFault(sel source.Selector, t *catalog.Table) *kafkasync.Fault {
 	}
 
 	sql := fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY USING INDEX %s;", t.QuotedName(), server.QuoteName(x.Name))
-	remark := " -- adds no key, column or index; or set skip: true in a rule for the table"
+	remark := " -- the index becomes the key, unless you set key: in the table's rule; or set skip: true there"
 	if !source.NeedsDefaultKey(sel, t.Name) {
 		remark = " " + quote.SQLComment("and set key: "+quote.ConfigList(key)+" in the table's rule")
 	}
