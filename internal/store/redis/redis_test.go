@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
@@ -351,6 +352,36 @@ func TestACL_SuggestedPrivilegesSuffice(t *testing.T) {
 		dest, err := redis.New(cfg)
 		must(t, err)
 		return dest
+	})
+}
+
+func TestConnect_SpacesOutWrongPasswordAndRecovers(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	server := devtest.StartDedicatedRedis(t, devstack.RedisConfig{})
+	client := clientOf(t, server)
+	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", "on", ">old", "+@all", "~*").Err())
+
+	ctx := lockout.WithRecord(t.Context())
+	cfg := redis.Config{URL: "redis://sync@" + server.Addr(), Password: "new", Prefix: "p:"}
+
+	const stores = 30
+	for range stores {
+		requireFix(t, open(t, cfg).Writer.TryWrite(ctx, target.Document{}), "correct the store's password")
+	}
+
+	refused, err := client.ACLLog(t.Context(), 1).Result()
+	must(t, err)
+	if got := refused[0].Count; got > stores/3 {
+		t.Errorf("got %d refused logins of %d stores, want most of them to repeat an earlier refusal", got, stores)
+	}
+
+	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", ">new").Err())
+	writer := open(t, cfg).Writer
+	devtest.Eventually(t, time.Minute, func() string {
+		if err := writer.TryWrite(ctx, target.Document{}); err != nil {
+			return err.Error()
+		}
+		return ""
 	})
 }
 
