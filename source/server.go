@@ -63,6 +63,9 @@ type slotManager interface {
 	// happen if the config file now names another slot, or another server that has a slot of the
 	// same name. The pipeline's position, at, identifies the server that the pipeline has read.
 	RequireOwnSlot(ctx context.Context, at Position, memory PipelineState) error
+	// DropFormerSlot drops the slot that the pipeline has read up to at, if that is no longer the
+	// configured slot of the configured database, and nobody else has read it since.
+	DropFormerSlot(ctx context.Context, at Position, memory PipelineState) error
 	// DropOldSlotsSQL returns the statements that drop slots which the pipeline may have used under
 	// an earlier config.
 	DropOldSlotsSQL(ctx context.Context) (statements []string, err error)

@@ -20,6 +20,11 @@ func (noopReplicationSlots) RetainedBytes() int64 { return 0 }
 func (noopReplicationSlots) RequireOwnSlot(context.Context, source.Position, source.PipelineState) error {
 	return nil
 }
+
+func (noopReplicationSlots) DropFormerSlot(context.Context, source.Position, source.PipelineState) error {
+	return nil
+}
+
 func (noopReplicationSlots) DropOldSlotsSQL(context.Context) ([]string, error) { return nil, nil }
 func (noopReplicationSlots) UsesSlotOfRemovedPipeline(string, source.Position, source.Position) bool {
 	return false

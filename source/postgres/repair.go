@@ -88,6 +88,27 @@ func (s *Source) DropSlot(ctx context.Context) error {
 	return faults.WithPipelineName(s.slot.Drop(ctx, conn), s.pipeline)
 }
 
+// DropFormerSlot implements source.Server.
+func (s *Source) DropFormerSlot(ctx context.Context, at source.Position, memory source.PipelineState) error {
+	conn, err := s.dialer.ConnectPrimary(ctx)
+	if err != nil {
+		return err
+	}
+	defer server.Close(ctx, conn)
+
+	id, err := server.Identify(ctx, conn.PgConn())
+	if err != nil {
+		return err
+	}
+
+	checkpoint, _ := server.ParsePosition(at) // zero if there is none, or for another kind of database
+	former, err := s.slot.FindFormer(ctx, conn, memory, checkpoint, id.System)
+	if err != nil {
+		return err
+	}
+	return s.slot.DropFormer(ctx, conn, former)
+}
+
 // DropServerObjects implements source.Repairable. It drops the slot. It also drops the publication,
 // unless another role owns it or the reader of another slot might be using it.
 func (s *Source) DropServerObjects(ctx context.Context) (left []string, err error) {

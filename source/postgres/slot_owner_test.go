@@ -1,6 +1,7 @@
 package postgres_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -170,13 +171,16 @@ func TestRecover_DropsFormerSlotUnlessAnotherProgramHasReadIt(t *testing.T) {
 
 	for name, tt := range map[string]struct {
 		otherDatabase, isRead bool
+		byOperator            bool
 		suffix                string // of the configured slot
 	}{
-		"another name":                  {suffix: "_new"},
-		"another database":              {otherDatabase: true},
-		"another name and database":     {otherDatabase: true, suffix: "_new"},
-		"read, and another name":        {isRead: true, suffix: "_new"},
-		"read, and in another database": {isRead: true, otherDatabase: true},
+		"another name":                     {suffix: "_new"},
+		"another database":                 {otherDatabase: true},
+		"another name and database":        {otherDatabase: true, suffix: "_new"},
+		"another name, by an operator":     {suffix: "_new", byOperator: true},
+		"another database, by an operator": {otherDatabase: true, byOperator: true},
+		"read, and another name":           {isRead: true, suffix: "_new"},
+		"read, and in another database":    {isRead: true, otherDatabase: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			db := newDatabase(t, schema)
@@ -196,7 +200,11 @@ func TestRecover_DropsFormerSlotUnlessAnotherProgramHasReadIt(t *testing.T) {
 				t.Errorf("got %v, want the advice to recover", err)
 			}
 
-			_, err = s.RecoverFromLogLoss(t.Context(), head, head, memory.AfterPipelineRestart())
+			if tt.byOperator {
+				err = errors.Join(s.DropFormerSlot(t.Context(), head, memory), s.DropSlot(t.Context()))
+			} else {
+				_, err = s.RecoverFromLogLoss(t.Context(), head, head, memory.AfterPipelineRestart())
+			}
 			if wantRefusal := tt.isRead && tt.suffix == ""; (err != nil) != wantRefusal {
 				t.Errorf("got %v from the recovery, want a refusal: %t", err, wantRefusal)
 			}

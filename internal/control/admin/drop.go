@@ -164,6 +164,9 @@ func (op *Operator) dropPipeline(ctx context.Context, cmd api.Drop) (api.Result,
 			if err := m.Source.RequireOwnSlot(ctx, l.Position(), l); err != nil {
 				return err
 			}
+			if err := m.Source.DropFormerSlot(ctx, l.Position(), l); err != nil {
+				return err
+			}
 			left, err := m.Source.DropServerObjects(ctx)
 			if err != nil {
 				return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", m.Name, err)

@@ -25,7 +25,7 @@ import (
 func gapsOf(from, to, cause string) []api.Gap {
 	fix := "wait: a backfill will resend the table"
 	if to == "" {
-		fix = "if the status lists the table as not fully published, fix that; once it is captured again, a backfill resends it"
+		fix = "a backfill will resend the table once it is captured again; if it is not fully published, fix that first"
 	}
 	var gaps []api.Gap
 	for _, table := range []string{sourcetest.Items, sourcetest.Lines} {

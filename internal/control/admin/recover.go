@@ -155,6 +155,9 @@ func restartWithNewSlot(
 	if err := m.Source.RequireOwnSlot(ctx, from, l); err != nil {
 		return "", nil, err
 	}
+	if err := m.Source.DropFormerSlot(ctx, from, l); err != nil {
+		return "", nil, fmt.Errorf("dropping the former replication slot: %w", err)
+	}
 	if err := m.Source.DropSlot(ctx); err != nil {
 		return "", nil, fmt.Errorf("dropping the old replication slot: %w", err)
 	}

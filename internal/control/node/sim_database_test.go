@@ -80,6 +80,11 @@ func (*simDatabase) UnpublishTablesWithFailingDML(context.Context, source.Positi
 func (*simDatabase) RequireOwnSlot(context.Context, source.Position, source.PipelineState) error {
 	return nil
 }
+
+func (*simDatabase) DropFormerSlot(context.Context, source.Position, source.PipelineState) error {
+	return nil
+}
+
 func (*simDatabase) DropOldSlotsSQL(context.Context) ([]string, error) { return nil, nil }
 func (*simDatabase) Close(context.Context)                             {}
 func (d *simDatabase) Read(ctx context.Context) (source.Reader, error) { return d.tables.Read(ctx) }

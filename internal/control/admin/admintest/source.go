@@ -87,6 +87,11 @@ func (s *Source) AdoptSlotWithoutGap(ctx context.Context, _ source.PipelineState
 	return s.Memory.PrepareFirstStart(ctx, sourcetest.NewState())
 }
 
+// DropFormerSlot implements source.Server.
+func (s *Source) DropFormerSlot(context.Context, source.Position, source.PipelineState) error {
+	return nil
+}
+
 // DropOldSlotsSQL implements source.Server.
 func (s *Source) DropOldSlotsSQL(context.Context) ([]string, error) { return s.OldSlots, nil }
 
