@@ -63,18 +63,9 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 		return "", err
 	}
 
-	former, err := s.slot.FindFormer(ctx, conn, memory, p.Checkpoint, head.System)
+	slotState, former, err := s.setup.separateFormerSlot(ctx, conn, slotState, memory, p.Checkpoint, head.System)
 	if err != nil {
 		return "", err
-	}
-	if former != nil && former.Name == s.slot.Name {
-		slotState = nil
-	}
-
-	if slotState != nil {
-		if err := s.slot.RequireCompatible(slotState); err != nil {
-			return "", err
-		}
 	}
 
 	found, err := s.publisher.TablesToPublishAtFirstStart(ctx, conn, memory.CapturedTables())
@@ -101,6 +92,18 @@ func (s *Source) RecoverFromLogLoss(ctx context.Context, from, earlier source.Po
 
 	head.LSN, err = s.slot.Create(ctx, conn, replication)
 	return head.Encode(), err
+}
+
+// separateFormerSlot returns the slot that the pipeline can read, and the one that it has left
+// behind. found is the slot of the configured name. Each may be nil.
+func (s *setup) separateFormerSlot(
+	ctx context.Context, conn *pgx.Conn, found *slot.State, memory source.PipelineState, checkpoint server.Position, system string,
+) (current, former *slot.State, err error) {
+	former, err = s.slot.FindFormer(ctx, conn, memory, checkpoint, system)
+	if err != nil || found == nil || former != nil && former.Name == found.Name {
+		return nil, former, err
+	}
+	return found, former, server.FirstFault(s.slot.RequireCompatible(found))
 }
 
 // makeRoomForSlot drops the pipeline's slots, and claims the configured name. The claim comes last,

@@ -25,7 +25,7 @@ import (
 func gapsOf(from, to, cause string) []api.Gap {
 	fix := "wait: a backfill will resend the table"
 	if to == "" {
-		fix = "a backfill will resend the table once it is captured again; if it is not fully published, fix that first"
+		fix = "wait until the table is captured again, and a backfill resends it; if it is not fully published, fix that first"
 	}
 	var gaps []api.Gap
 	for _, table := range []string{sourcetest.Items, sourcetest.Lines} {

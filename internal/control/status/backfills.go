@@ -151,7 +151,7 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 	fix, closing := "wait: a backfill will resend the table", true
 	switch {
 	case g.To == "":
-		fix = "a backfill will resend the table once it is captured again; if it is not fully published, fix that first"
+		fix = "wait until the table is captured again, and a backfill resends it; if it is not fully published, fix that first"
 		if mode == backfill.Off {
 			fix = "once the pipeline captures the table's changes again: " + source.BackfillCommand(pipeline, g.Table)
 			closing = false
