@@ -67,8 +67,7 @@ func newFixtureWithBigint(t *testing.T, bigint string) *fixture {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.primary.Close)
-	w.exec(t, string(readmeBlock(t, "sql")))
-	w.exec(t, "CREATE TABLE offers (id bigint PRIMARY KEY)") // shares the topic of products
+	w.createTables(t)
 
 	w.address = w.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
 		w.config = w.writeConfig(t, dir, ports[0])
@@ -91,6 +90,13 @@ func build(t *testing.T, module, dir string, packages ...string) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("building %s: %v\n%s", packages, err, out)
 	}
+}
+
+// createTables creates the tables that the config file names.
+func (f *fixture) createTables(t *testing.T) {
+	t.Helper()
+	f.exec(t, string(readmeBlock(t, "sql")))
+	f.exec(t, "CREATE TABLE offers (id bigint PRIMARY KEY)") // shares the topic of products
 }
 
 // writeConfig writes the node's config file and returns its path.

@@ -139,8 +139,9 @@ func (f *fixture) checkStoreSync(t *testing.T, rails *devstack.Program) {
 	f.bin = t.TempDir()
 	f.brokers = devtest.Kafka(t).Brokers()
 	f.topic = devtest.Topic(t)
+	f.bigint = "number"
 	build(t, "..", f.bin, "./cmd/kafkasync")
-	f.exec(t, string(readmeBlock(t, "sql")))
+	f.createTables(t)
 	f.exec(t, insertSome, 2000)
 	f.exec(t, `INSERT INTO product_documents VALUES ('77000000', '{"name": "deleted unseen"}', 2, now())`)
 
