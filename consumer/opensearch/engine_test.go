@@ -22,8 +22,9 @@ import (
 func TestMain(m *testing.M) { devtest.Main(m) }
 
 type product struct {
-	Name  string `json:"name"`
-	Stock any    `json:"stock,omitempty"`
+	Name  string  `json:"name"`
+	Stock any     `json:"stock,omitempty"`
+	Price float64 `json:"price,omitempty"`
 }
 
 // fixture is a new index on the shared server.
@@ -170,8 +171,8 @@ func TestUpsert_FailsOnlyMessagesOfRejectedDocuments(t *testing.T) {
 	f := newFixture[string](t, `{"mappings":{"properties":{"stock":{"type":"long"}}}}`)
 
 	items := []consumer.Item[string, product]{
-		{ID: "good", Row: product{"teapot", 3}},
-		{ID: "malformed", Row: product{"kettle", "many"}},
+		{ID: "good", Row: product{Name: "teapot", Stock: 3}},
+		{ID: "malformed", Row: product{Name: "kettle", Stock: "many"}},
 		{ID: strings.Repeat("long", 200)},
 		{ID: "no JSON", Row: product{Stock: func() {}}},
 	}
@@ -191,6 +192,52 @@ func TestUpsert_FailsOnlyMessagesOfRejectedDocuments(t *testing.T) {
 	got = fmt.Sprint(f.Upsert(t.Context(), items[:1]))
 	if !strings.Contains(got, "to fix: remove the block") || strings.Contains(got, "offset") {
 		t.Errorf("got %s from a blocked index, want an error of the batch with its fix", got)
+	}
+}
+
+func TestUpsert_CutsOffNoFraction(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, "")
+	upsert := func(id int, p product) error {
+		return f.Upsert(t.Context(), []consumer.Item[int, product]{{ID: id, Row: p, Version: 2}})
+	}
+
+	must(t, upsert(1, product{Price: 10, Stock: 10}))
+	must(t, upsert(2, product{Price: 9.5}))
+	if err := upsert(3, product{Stock: 9.5}); err == nil {
+		t.Error("got no error for a fraction in a guessed integer, want a rejection")
+	}
+
+	f.send(http.MethodPost, "/INDEX/_refresh", "")
+	got := f.send(http.MethodPost, "/INDEX/_count?filter_path=count", `{"query":{"range":{"price":{"gt":9.2,"lt":9.8}}}}`)
+	if got != `{"count":1}` {
+		t.Errorf("got %s, want the price 9.5 found", got)
+	}
+}
+
+func TestUpsert_DeletesOldCopiesOfRejectedDocumentsUpToLimit(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, `{"mappings":{"properties":{"stock":{"type":"long"}}}}`)
+	reject := func(ids ...int) (left int) {
+		items := make([]consumer.Item[int, product], len(ids))
+		for i, id := range ids {
+			items[i] = consumer.Item[int, product]{ID: id, Row: product{Stock: "many"}, Version: 4}
+		}
+
+		if err := f.Upsert(t.Context(), items); err == nil {
+			t.Error("got no error, want rejections")
+		}
+		return len(f.names())
+	}
+
+	f.put(2, "public", upTo(300)...)
+	if left := reject(upTo(300)...); left != 200 {
+		t.Errorf("got %d documents under a broken mapping, want 200", left)
+	}
+
+	f.put(4, "repaired", 0)
+	if left := reject(299); left != 200 {
+		t.Errorf("got %d documents after one was repaired and another rejected, want 200", left)
 	}
 }
 

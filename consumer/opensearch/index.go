@@ -51,6 +51,8 @@ type Index[K comparable, Row any] struct {
 	cfg        Config
 	client     *engine.Client
 	preparedAt atomic.Pointer[time.Time]
+
+	rejectionsInARow atomic.Int64 // since the last Upsert that has succeeded as a whole
 }
 
 // versionField holds a document's version, because _version cannot be searched.

@@ -1,11 +1,11 @@
 package opensearch
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"reflect"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/engine"
@@ -67,7 +67,12 @@ func (ix *Index[K, Row]) describe(ctx context.Context) (description, error) {
 }
 
 func (ix *Index[K, Row]) create(ctx context.Context) (description, error) {
-	err := ix.client.Send(ctx, http.MethodPut, engine.Path(ix.cfg.Index, ""), []byte(cmp.Or(ix.cfg.Settings, "{}")), nil)
+	body, err := withNumberTemplates(ix.cfg.Settings, reflect.TypeFor[Row]())
+	if err != nil {
+		return description{}, err
+	}
+
+	err = ix.client.Send(ctx, http.MethodPut, engine.Path(ix.cfg.Index, ""), body, nil)
 	if err != nil && !engine.HasType(err, engine.IndexExists) {
 		return description{}, err
 	}

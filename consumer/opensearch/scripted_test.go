@@ -95,7 +95,10 @@ func TestSync_DeadLettersOnlyRejectedDocuments(t *testing.T) {
 		"overloaded":      {`"status":429,"error":{"type":"rejected_execution_exception"}`, 0, 0},
 		"no shard":        {`"status":503,"error":{"type":"unavailable_shards_exception"}`, 0, 0},
 	} {
-		ix := newScripted(t, func(string) (int, string) {
+		ix := newScripted(t, func(request string) (int, string) {
+			if strings.Contains(request, `{"delete":`) {
+				return http.StatusOK, `{"errors":false}`
+			}
 			return http.StatusOK, `{"errors":true,"items":[{"index":{"_id":"7",` + tt.item + `}}]}`
 		})
 		load := func(context.Context, []int) (map[int]row, error) { return map[int]row{7: {}}, nil }

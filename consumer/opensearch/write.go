@@ -20,12 +20,14 @@ const maxRequestBytes = 5 << 20
 
 // write is one action of a bulk request.
 type write struct {
-	lines   []byte
-	message *kafkasync.Message // nil in a truncate
+	lines      []byte
+	message    *kafkasync.Message // nil in a truncate
+	isRejected bool
 }
 
-// rejected returns the error for a write that can never succeed.
-func (w write) rejected(err error) error {
+// reject notes that a write can never succeed, and returns its error.
+func (w *write) reject(err error) error {
+	w.isRejected = true
 	if w.message == nil {
 		return err
 	}
@@ -33,21 +35,54 @@ func (w write) rejected(err error) error {
 }
 
 // Upsert is for consumer.Sync. It writes the rows, except those of which the index has a newer
-// version. A document that the engine rejects fails only its own message.
+// version. A document that the engine rejects fails only its own message, and its old copy is
+// deleted.
 func (ix *Index[K, Row]) Upsert(ctx context.Context, found []consumer.Item[K, Row]) error {
-	var rejections []error
+	var errs []error
+	var rejected []*consumer.Item[K, Row]
+
 	writes := make([]write, 0, len(found))
+	encoded := make([]*consumer.Item[K, Row], 0, len(found)) // of each write
 	for i := range found {
-		lines, err := encodeUpsert(&found[i])
-		w := write{lines, &found[i].Message}
+		item := &found[i]
+		lines, err := encodeUpsert(item)
 		if err != nil {
-			rejections = append(rejections, w.rejected(err))
+			errs = append(errs, consumer.Rejected(item.Message, err))
+			rejected = append(rejected, item)
 			continue
 		}
-		writes = append(writes, w)
+
+		writes = append(writes, write{lines: lines, message: &item.Message})
+		encoded = append(encoded, item)
 	}
 
-	return errors.Join(append(rejections, ix.write(ctx, writes))...)
+	errs = append(errs, ix.write(ctx, writes))
+	for i := range writes {
+		if writes[i].isRejected {
+			rejected = append(rejected, encoded[i])
+		}
+	}
+
+	if err := errors.Join(errs...); err != nil {
+		return errors.Join(err, ix.deleteOldCopies(ctx, rejected))
+	}
+	ix.rejectionsInARow.Store(0)
+	return nil
+}
+
+// maxDeletedCopies keeps a mapping that rejects every document from emptying the index.
+const maxDeletedCopies = 100
+
+// deleteOldCopies keeps searches from finding what the rows no longer say, such as that they are
+// public.
+func (ix *Index[K, Row]) deleteOldCopies(ctx context.Context, rejected []*consumer.Item[K, Row]) error {
+	var copies []consumer.Ref[K]
+	for _, item := range rejected {
+		if ix.rejectionsInARow.Add(1) <= maxDeletedCopies {
+			copies = append(copies, consumer.Ref[K]{ID: item.ID, Version: item.Version, Message: item.Message})
+		}
+	}
+	return ix.Delete(ctx, copies)
 }
 
 func encodeUpsert[K comparable, Row any](item *consumer.Item[K, Row]) ([]byte, error) {
@@ -91,7 +126,7 @@ func (ix *Index[K, Row]) Delete(ctx context.Context, missing []consumer.Ref[K]) 
 		ref := &missing[i]
 		id, err := rowid.Key(ref.ID)
 		if err == nil && engine.IsValidID(id) { // otherwise Upsert has rejected the row
-			writes = append(writes, write{engine.AppendAction(nil, engine.ActionDelete, id, ref.Version), &ref.Message})
+			writes = append(writes, write{lines: engine.AppendAction(nil, engine.ActionDelete, id, ref.Version), message: &ref.Message})
 		}
 	}
 	return ix.write(ctx, writes)
@@ -142,7 +177,7 @@ func (ix *Index[K, Row]) write(ctx context.Context, writes []write) error {
 		case engine.StatusOf(err) != http.StatusRequestEntityTooLarge:
 			return err
 		case len(writes) == 1:
-			return writes[0].rejected(fmt.Errorf("the document needs a request of %d bytes, which is too large for the search engine", size))
+			return writes[0].reject(fmt.Errorf("the document needs a request of %d bytes, which is too large for the search engine", size))
 		}
 	}
 
@@ -183,11 +218,11 @@ func (ix *Index[K, Row]) bulkError(writes []write, reply []byte) error {
 		}
 
 		err := fmt.Errorf("writing the document %s to the index %s: %w", item.ID, ix.cfg.Index, item.Err())
-		switch w := writes[i]; {
+		switch w := &writes[i]; {
 		case item.IsRejectedByModel() && w.message != nil: // the model may only be overloaded
 			rejections = append(rejections, consumer.Failed(*w.message, err))
 		case item.IsRejected():
-			rejections = append(rejections, w.rejected(err))
+			rejections = append(rejections, w.reject(err))
 		default:
 			return ix.cfg.explain(err)
 		}

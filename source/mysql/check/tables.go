@@ -252,7 +252,7 @@ func (c *tableChecker) checkKeyEquality() {
 			case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
 				c.Warnf(finding.KeyEquality,
 					"'A' and 'a' are the same key in the database, but different keys in Kafka. "+
-						"An update that changes only the case leaves a stale row under the old key",
+						"After an update that changes only the case, a consumer that loads the old key still finds the row, and keeps both",
 					"no action is needed if the case of a key never changes, as with UUIDs; otherwise have consumers compare keys case-insensitively",
 					"the key column %q of %s has a collation that is case-insensitive", name, t.FullName)
 			}
