@@ -38,9 +38,9 @@ func TestList_ResumesInAnotherProcessAndListsEachDocumentOnce(t *testing.T) {
 	}
 	e.rawRequest(t, http.MethodPut, "ALIAS-1/_doc/foreign", `{}`)
 
-	// createGeneration has written one more, and rewrites add none.
-	if added := e.CountAdded("1"); added != 3001 {
-		t.Errorf("got %d added documents, want 3001", added)
+	// Neither the rewrites nor another writer's document count.
+	if added := e.CountAdded("1"); added != 3000 {
+		t.Errorf("got %d added documents, want 3000", added)
 	}
 
 	var all []string
