@@ -107,7 +107,7 @@ func (s *Slot) RequireCompatible(slot *State) *kafkasync.Fault {
 	case slot.Database != s.database:
 		what = "belongs to database " + slot.Database + ", not to " + s.database
 		fix = "if this pipeline has read the slot, restore the database in source.postgres.url; or, if the databases have swapped names, " +
-			"drop the slot and start anew: kafkasync recover " + faults.Pipeline + " --new-slot\nif the slot is another installation's, " + fix
+			"replace the slot: kafkasync recover " + faults.Pipeline + " --new-slot\nif the slot is another installation's, " + fix
 	case slot.Plugin != "pgoutput":
 		what = "uses the output plugin " + slot.Plugin + ", but kafkasync requires pgoutput"
 	default:
