@@ -53,7 +53,7 @@ type Cause struct {
 }
 
 // MergeFixes returns one fix for each cause. The rules that skip tables form one block, in the fix
-// of the first cause that has any. more ends a shortened fix, and has a %s for the omitted number.
+// of the first cause that has any. more ends a shortened fix, and says where the others are listed.
 func MergeFixes(causes []Cause, more string) []string {
 	merged := make([]string, len(causes))
 	var skipped []string
@@ -112,7 +112,7 @@ func JoinFixes(fixes []string, limit int, more string) string {
 
 	text := strings.Join(listed, "\n")
 	if omitted := len(different) - len(listed); omitted > 0 {
-		text += "\n" + fmt.Sprintf(more, human.WithCommas(omitted))
+		text += "\n" + quote.SQLComment("and "+human.WithCommas(omitted)+" more, "+more)
 	}
 	return text
 }

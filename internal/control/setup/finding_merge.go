@@ -121,7 +121,7 @@ func mergeFixes(merged []Finding, groups [][]Finding, pipeline string, abridged 
 		}
 	}
 
-	for i, fix := range faults.MergeFixes(causes, "-- and %s more, which 'kafkasync check --all' lists") {
+	for i, fix := range faults.MergeFixes(causes, "which 'kafkasync check --all' lists") {
 		if merged[i].Pipeline == pipeline {
 			merged[i].Fix = fix
 		}

@@ -16,7 +16,7 @@ import (
 // maxFixes is how many suggested remedies are listed for one problem.
 const maxFixes = 20
 
-const moreFixes = "-- and %s more, which will be listed once you have run the statements above"
+const moreFixes = "which will be listed once you have run the statements above"
 
 func missingTableProblems(s *api.Status) (found []Problem) {
 	for _, p := range s.Pipelines {
