@@ -95,10 +95,7 @@ func (a application) paste(t *testing.T, p pasted) {
 		a.db.exec(sql)
 	}
 
-	rules := ""
-	for _, rule := range p.rules {
-		rules += "\n      " + rule
-	}
+	rules := strings.Join(slices.Concat([]string{""}, p.rules), "\n      ")
 	a.write(t, regexp.MustCompile(`(?m)^    tables:.*$`).ReplaceAllString(a.text(t), "$0"+rules))
 }
 

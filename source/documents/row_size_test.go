@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -18,11 +19,11 @@ func TestLoad_StopsAtRowsAboveItsLimit(t *testing.T) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, n int)",
 			fmt.Sprintf("INSERT INTO t VALUES (1, 1), (2, %d), (3, %d), (4, 1)", source.LargeRowBytes/parts+1, source.MaxRowBytes/parts+1))
 
-		sql := "SELECT id"
+		columns := []string{"id"}
 		for i := range parts {
-			sql += fmt.Sprintf(", repeat('x', n) AS c%d", i)
+			columns = append(columns, fmt.Sprintf("repeat('x', n) AS c%d", i))
 		}
-		reader := db.documents(t, "t", sql+" FROM t")
+		reader := db.documents(t, "t", "SELECT "+strings.Join(columns, ", ")+" FROM t")
 
 		load := func(ctx context.Context, keys ...string) (outcomes map[string]error, _ error) {
 			outcomes = map[string]error{}

@@ -149,7 +149,7 @@ func (c *churn) runRound(isLast bool) {
 	}
 	sleep(10 * time.Second)
 
-	for _, topic := range slicesx.Without(c.churnWorld.topics, c.schemas...) {
+	for _, topic := range slicesx.Without(c.topics, c.schemas...) {
 		if c.random.IntN(2) == 0 {
 			c.deleteTopic(topic)
 		}

@@ -38,9 +38,9 @@ func simulateReplica(t *testing.T, scenario func(s replicaCluster)) {
 	simulateStore(t, setup, func(s *simStoreCluster) { scenario(replicaCluster{s, replica}) })
 }
 
-// rename changes the first items in one transaction.
-func (s replicaCluster) rename(items int64, name string) {
-	s.db.Commit(steps(sourcetest.Update, 1, items, name))
+// rename changes the first five items in one transaction.
+func (s replicaCluster) rename(name string) {
+	s.db.Commit(steps(sourcetest.Update, 1, 5, name))
 }
 
 // awaitStoreWait repeats 'store wait' until it succeeds. The target must then equal the query.
@@ -97,7 +97,7 @@ func TestReplicaLoads_WaitForLaggingReplica(t *testing.T) {
 		fromPrimary := s.replica.fromPrimary.Load()
 		s.replica.setLag(20 * time.Second)
 
-		s.rename(5, "late")
+		s.rename("late")
 		s.awaitStore(15*time.Second, "staleness that is blamed on the replica", func(one api.Store) bool {
 			return one.WaitingFor == record.OnReplica && one.StaleSeconds >= 5
 		})
@@ -140,14 +140,14 @@ func TestReplicaLoads_UsePrimaryUntilReplicaWorksAgain(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulateReplica(t, func(s replicaCluster) {
 				fault.set(s.replica, true)
-				s.rename(5, "during the fault")
+				s.rename("during the fault")
 				s.awaitStoreWait()
 				s.awaitFallback(fault.why)
 
 				// No edit waits for 30 s again, also when the replica is tried.
 				for round := range 4 {
 					sleep(20 * time.Second)
-					s.rename(5, fmt.Sprint("round ", round))
+					s.rename(fmt.Sprint("round ", round))
 					s.awaitDocuments(8*time.Second, allItems)
 				}
 
@@ -155,7 +155,7 @@ func TestReplicaLoads_UsePrimaryUntilReplicaWorksAgain(t *testing.T) {
 				sleep(time.Minute)
 				fromPrimary := s.replica.fromPrimary.Load()
 
-				s.rename(5, "after the fault")
+				s.rename("after the fault")
 				s.awaitStoreWait()
 				s.awaitFallback("")
 				if got := s.replica.fromPrimary.Load() - fromPrimary; got != 0 {
@@ -187,11 +187,11 @@ func TestReplicaLoads_DoNotUndoRepair(t *testing.T) {
 func TestReplicaLoads_RefuseReplicaPromotedBesideIdlePrimary(t *testing.T) {
 	tier.Set(t, tier.Simulation)
 	simulateReplica(t, func(s replicaCluster) {
-		s.rename(5, "same")
+		s.rename("same")
 		s.awaitStoreWait()
 
 		s.replica.setPromoted(true)
-		s.rename(5, "same")
+		s.rename("same")
 		s.awaitStoreWait()
 		s.awaitFallback("not in the primary's history")
 	})

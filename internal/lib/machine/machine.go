@@ -20,7 +20,7 @@ const (
 func DiskFault(dir string) *kafkasync.Fault {
 	var disk syscall.Statfs_t
 	if syscall.Statfs(dir, &disk) != nil {
-		return nil
+		return nil //nolint:nilerr // no sign of a full disk
 	}
 	return diskFaultOf(dir, &disk)
 }
@@ -46,7 +46,7 @@ func diskFaultOf(dir string, disk *syscall.Statfs_t) *kafkasync.Fault {
 func DescriptorFault() *kafkasync.Fault {
 	var limit syscall.Rlimit
 	if syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) != nil {
-		return nil
+		return nil //nolint:nilerr // no sign of a shortage
 	}
 
 	fault := &kafkasync.Fault{

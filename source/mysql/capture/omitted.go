@@ -32,7 +32,7 @@ func MissingKeyFault(sel source.Selector, table string, d source.Definition) *ka
 
 	_, without := sel.WantedColumns(table, d.Columns, nil)
 	if _, with := sel.WantedColumns(table, d.Columns, d.Columns[:1]); with != nil || without == nil {
-		return nil
+		return nil //nolint:nilerr // the rule fails for another reason, or not at all
 	}
 
 	return &kafkasync.Fault{

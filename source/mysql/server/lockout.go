@@ -57,9 +57,9 @@ func isAccessDenied(err error) bool {
 
 // fingerprint returns a text that changes when a certificate file is renewed.
 func (s tlsSettings) fingerprint() string {
-	text := fmt.Sprintf("%s %x", s.mode, s.rootsDigest)
+	text := fmt.Appendf(nil, "%s %x", s.mode, s.rootsDigest)
 	for _, pair := range s.clientCerts {
-		text += string(pair.Certificate[0])
+		text = append(text, pair.Certificate[0]...)
 	}
-	return text
+	return string(text)
 }

@@ -49,7 +49,7 @@ func missingKeyFault(sel source.Selector, t *catalog.Table) *kafkasync.Fault {
 
 	_, without := sel.WantedColumns(t.Name, all, nil)
 	if _, with := sel.WantedColumns(t.Name, all, key); with != nil || without == nil {
-		return nil
+		return nil //nolint:nilerr // the rule fails for another reason, or not at all
 	}
 
 	what := t.Name + " has no primary key"
