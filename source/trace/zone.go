@@ -217,7 +217,7 @@ func (z *zoneAudit) auditUnboundTokens(tokens []sqltree.Token) {
 
 // auditUnboundToken distrusts a token that may make a point in time.
 func (z *zoneAudit) auditUnboundToken(t *sqltree.Token, isCalled bool) {
-	if t.Kind != sqltree.Name {
+	if len(t.Path) == 0 { // not a name
 		return
 	}
 
