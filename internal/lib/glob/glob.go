@@ -41,4 +41,7 @@ func Match(pattern, text string) bool {
 }
 
 // Escape returns the pattern that matches only text.
-func Escape(text string) string { return strings.NewReplacer("*", `\*`, "?", `\?`).Replace(text) }
+func Escape(text string) string {
+	// A strings.Replacer would allocate kilobytes for each name, and a status may have 40,000.
+	return strings.ReplaceAll(strings.ReplaceAll(text, "*", `\*`), "?", `\?`)
+}
