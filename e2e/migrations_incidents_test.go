@@ -98,19 +98,26 @@ func oversizedKey() migrationOutage {
 		}
 
 		run("CREATE TABLE tags (name text PRIMARY KEY); INSERT INTO tags VALUES ('short')")
-		w.awaitCapture("public.tags")
+		w.awaitTable("public.tags", func(pending string) bool { return pending == "" })
+
 		run("INSERT INTO tags VALUES (repeat(chr(1), 200000))")
+		w.awaitTable("public.tags", func(pending string) bool { return pending != "" })
 
 		return func() { run("DELETE FROM tags WHERE name <> 'short'") }
 	}}
 }
 
-func (f *migrationFixture) awaitCapture(table string) {
+// awaitTable waits until the work that is pending for a table satisfies a condition.
+func (f *migrationFixture) awaitTable(table string, isAwaited func(pending string) bool) {
 	eventually(f.t, settleLimit, func() string {
 		status, err := f.status()
 		if err != nil {
 			return err.Error()
 		}
-		return status.pendingWork(table)
+
+		if pending := status.pendingWork(table); !isAwaited(pending) {
+			return fmt.Sprintf("%s: got the pending work %q, want it to change", table, pending)
+		}
+		return ""
 	})
 }

@@ -106,7 +106,14 @@ func TestMigrations_ConsumerEqualsItsTablesAfterIncidents(t *testing.T) {
 	})
 
 	w.runRound(harmlessKinds(), noOutage)
-	for _, incident := range shuffled(w, []migrationOutage{lateConsumer(), powerFailureOf(broker), oversizedKey()}) {
+
+	// The writes also reach the inheriting table. The next round resends nothing that would hide a miss.
+	for _, table := range w.tables {
+		w.migrate(table, []string{"UPDATE " + table.name + " SET n = n + 1"})
+	}
+	w.runRound(harmlessKinds(), oversizedKey())
+
+	for _, incident := range shuffled(w, []migrationOutage{lateConsumer(), powerFailureOf(broker)}) {
 		w.runRound(harmlessKinds(), incident)
 	}
 }
