@@ -219,8 +219,9 @@ SKIP_ON_POSTGRES_17 := /a_physical_slot
 SKIP_ON_POSTGRES_18 := $(SKIP_ON_POSTGRES_17)
 # Postgres 19 needs no wal_level = logical.
 SKIP_ON_POSTGRES_19 := $(SKIP_ON_POSTGRES_17)|TestCheck_SuggestedFixesResolveServerProblems/wal_level
-# Elastic's test distribution lacks the token filters of the manual's settings file.
-SKIP_ON_ELASTICSEARCH := TestSettings_ExampleInManualWorks
+# Elastic's test distribution lacks the token filters of the manual's settings file, and the ingest
+# processors.
+SKIP_ON_ELASTICSEARCH := 'TestSettings_ExampleInManualWorks|TestWrite_AcceptsDocumentThatIngestPipelineDrops'
 
 # The parts of make versions. Each can run alone.
 SOURCE_VERSIONS := $(addprefix versions-postgres-,14 15 16 17 18 19) versions-mysql-8.0 versions-mysql-8.4 versions-mariadb-11.8
