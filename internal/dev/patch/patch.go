@@ -30,6 +30,10 @@ import (
 	"testing"
 )
 
+// plantedVariable names the patch with which a test itself was built. A program that the test builds
+// with other patches needs it too, because the go command uses only its last -overlay.
+const plantedVariable = "DEVTEST_PLANTED_PATCH"
+
 // WriteBuildOverlay applies patches, in order, to copies of the source files. It returns the flag
 // that makes go build and go test use these copies. The test fails if a patch no longer applies.
 func WriteBuildOverlay(t testing.TB, patches ...string) (flag string) {
@@ -37,6 +41,10 @@ func WriteBuildOverlay(t testing.TB, patches ...string) (flag string) {
 	root, err := moduleRoot(t.Context())
 	if err != nil {
 		t.Fatal(err)
+	}
+
+	if planted := os.Getenv(plantedVariable); planted != "" {
+		patches = append([]string{planted}, patches...)
 	}
 	patched, err := apply(root, patches)
 	if err != nil {

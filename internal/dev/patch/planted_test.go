@@ -135,7 +135,7 @@ func (p patchFile) requireCaught(t *testing.T, root string) (output string, err 
 	overlay := WriteBuildOverlay(t, p.path)
 
 	for _, c := range p.caughtBy {
-		events, err := c.run(t, root, overlay)
+		events, err := c.run(t, root, p.path, overlay)
 		if err != nil {
 			return output, err
 		}
@@ -161,7 +161,7 @@ func (p patchFile) requireCaught(t *testing.T, root string) (output string, err 
 
 // run returns the output of go test -json. It adds no compiler flag to those in GOFLAGS, so only
 // the packages that depend on the patch are compiled again.
-func (c catchers) run(t *testing.T, root, overlay string) ([]byte, error) {
+func (c catchers) run(t *testing.T, root, patch, overlay string) ([]byte, error) {
 	t.Helper()
 	tier.Claim(t, "binaries of tests")
 
@@ -175,7 +175,7 @@ func (c catchers) run(t *testing.T, root, overlay string) ([]byte, error) {
 	cmd.Dir = root
 	cmd.Env = append(os.Environ(), tier.Variable+"=") // without it, -run selects tests of any tier
 	// In GOFLAGS, the overlay also reaches the programs that a test builds.
-	cmd.Env = append(cmd.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" '"+overlay+"'")
+	cmd.Env = append(cmd.Env, "GOFLAGS="+os.Getenv("GOFLAGS")+" '"+overlay+"'", plantedVariable+"="+patch)
 
 	out, err := cmd.CombinedOutput()
 	if err != nil && !errors.As(err, new(*exec.ExitError)) {
