@@ -95,26 +95,29 @@ func TestMigrations_ConsumerEqualsItsTablesAfterIncidents(t *testing.T) {
 	tier.Set(t, tier.Migrations)
 	t.Parallel()
 
+	// A TRUNCATE is not harmless for a table from which another inherits.
+	harmless := slices.DeleteFunc(harmlessKinds(), func(k migrationKind) bool { return k.replacesRows })
+
 	broker := startRestorableKafka(t)
 	w := startRandomMigrations(t, migrationSetup{
 		db:          newMigratedDB(t, "postgres", false),
 		brokers:     broker.kafka.Brokers(),
 		binary:      alwaysHurriedBuild,
 		seed:        tier.Seed(t),
-		kinds:       slices.Concat(harmlessKinds(), reshapingKinds()),
+		kinds:       slices.Concat(harmless, reshapingKinds()),
 		hasWildcard: new(true),
 	})
 
-	w.runRound(harmlessKinds(), noOutage)
+	w.runRound(harmless, noOutage)
 
 	// The writes also reach the inheriting table. The next round resends nothing that would hide a miss.
 	for _, table := range w.tables {
 		w.migrate(table, []string{"UPDATE " + table.name + " SET n = n + 1"})
 	}
-	w.runRound(harmlessKinds(), oversizedKey())
+	w.runRound(harmless, oversizedKey())
 
 	for _, incident := range shuffled(w, []migrationOutage{lateConsumer(), powerFailureOf(broker)}) {
-		w.runRound(harmlessKinds(), incident)
+		w.runRound(harmless, incident)
 	}
 }
 
