@@ -13,13 +13,13 @@ import (
 // spaceOutRefusals calls open, unless the server has recently refused the same password. Postgres
 // counts no failures itself, but LDAP, PAM, credcheck and fail2ban do.
 func spaceOutRefusals[C any](ctx context.Context, cfg *pgconn.Config, open func() (C, error)) (c C, _ error) {
-	hosts := joinHostPort(cfg.Host, cfg.Port)
+	hosts := []string{joinHostPort(cfg.Host, cfg.Port)}
 	for _, f := range cfg.Fallbacks {
-		hosts += "," + joinHostPort(f.Host, f.Port)
+		hosts = append(hosts, joinHostPort(f.Host, f.Port))
 	}
 
 	attempt := lockout.Login{
-		Server:    hosts + "/" + cfg.Database,
+		Server:    strings.Join(hosts, ",") + "/" + cfg.Database,
 		Identity:  func() string { return cfg.User + "\x00" + currentPassword(ctx, cfg) },
 		IsRefusal: isPasswordRefused,
 		MaxPause:  lockout.MaxPause,
