@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -34,10 +35,11 @@ func newSerialQueryAnalyzer(t source.Tracer) *serialQueryAnalyzer {
 
 // AnalyzeDependencies implements source.Tracer.
 func (s *serialQueryAnalyzer) AnalyzeDependencies(ctx context.Context, q source.Query) (*source.Trace, error) {
-	if !s.awaitTurn(ctx) {
-		return nil, context.Cause(ctx)
+	release, err := wait.Acquire(ctx, s.turn, nil)
+	if err != nil {
+		return nil, err
 	}
-	defer func() { <-s.turn }()
+	defer release()
 
 	s.openSession(ctx)
 	defer s.idle.Reset(sessionIdleTimeout)
@@ -46,10 +48,11 @@ func (s *serialQueryAnalyzer) AnalyzeDependencies(ctx context.Context, q source.
 
 // catalogVersion implements store.Config.CatalogVersion.
 func (s *serialQueryAnalyzer) catalogVersion(ctx context.Context) store.CatalogVersion {
-	if !s.awaitTurn(ctx) {
+	release, err := wait.Acquire(ctx, s.turn, nil)
+	if err != nil {
 		return store.CatalogVersion{}
 	}
-	defer func() { <-s.turn }()
+	defer release()
 
 	if time.Since(s.version.ReadAt) < versionLifetime {
 		return s.version
@@ -63,15 +66,6 @@ func (s *serialQueryAnalyzer) catalogVersion(ctx context.Context) store.CatalogV
 		s.version.Text = text
 	}
 	return s.version
-}
-
-func (s *serialQueryAnalyzer) awaitTurn(ctx context.Context) bool {
-	select {
-	case s.turn <- struct{}{}:
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // openSession opens a session unless there is one. The caller has the turn.
