@@ -31,6 +31,13 @@ func NeedsDefaultKey(rules MessageRules, table string) bool {
 	return len(rules.Key(table, nil)) == 0 && !rules.IsUnpublishedTable(table)
 }
 
+// LacksOnlyKey reports whether a table's rule fails without a default key, and works with this one.
+func LacksOnlyKey(rules TableRules, table string, columns, key []string) bool {
+	_, without := rules.WantedColumns(table, columns, nil)
+	_, with := rules.WantedColumns(table, columns, key)
+	return without != nil && with == nil
+}
+
 // ChooseColumnsToDecode returns the columns to decode for a table, and the primary key of its rows.
 // It applies the config file's table rules to logDefinition, which is the table as the WAL or
 // binlog describes it.

@@ -30,9 +30,8 @@ func MissingKeyFault(sel source.Selector, table string, d source.Definition) *ka
 		return nil
 	}
 
-	_, without := sel.WantedColumns(table, d.Columns, nil)
-	if _, with := sel.WantedColumns(table, d.Columns, d.Columns[:1]); with != nil || without == nil {
-		return nil //nolint:nilerr // the rule fails for another reason, or not at all
+	if !source.LacksOnlyKey(sel, table, d.Columns, d.Columns[:1]) {
+		return nil
 	}
 
 	return &kafkasync.Fault{

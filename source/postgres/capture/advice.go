@@ -47,9 +47,8 @@ func missingKeyFault(sel source.Selector, t *catalog.Table) *kafkasync.Fault {
 		key = x.Columns
 	}
 
-	_, without := sel.WantedColumns(t.Name, all, nil)
-	if _, with := sel.WantedColumns(t.Name, all, key); with != nil || without == nil {
-		return nil //nolint:nilerr // the rule fails for another reason, or not at all
+	if !source.LacksOnlyKey(sel, t.Name, all, key) {
+		return nil
 	}
 
 	what := t.Name + " has no primary key"
