@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// mostFrequent is how many kinds of request the progress shows for each server.
-const mostFrequent = 25
+// maxListedKinds is how many kinds of request the progress shows for each server.
+const maxListedKinds = 25
 
 // requestCounter reads how many requests of each kind a server has got so far.
 type requestCounter struct {
@@ -86,7 +86,7 @@ func (f *fleet) reportRequests(label string, before, after map[string]int) {
 	kinds := slices.SortedFunc(maps.Keys(rates), func(a, b string) int {
 		return cmp.Or(cmp.Compare(rates[b], rates[a]), cmp.Compare(a, b))
 	})
-	for _, kind := range kinds[:min(len(kinds), mostFrequent)] {
+	for _, kind := range kinds[:min(len(kinds), maxListedKinds)] {
 		f.Progressf("%s: %6.2f %s", label, rates[kind], kind)
 	}
 }

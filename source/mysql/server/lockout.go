@@ -45,7 +45,7 @@ func (d *Dialer) spaceOutRefusals(ctx context.Context, host string, login func()
 	})
 }
 
-// isPluginRefused reports whether we have broken off a login because of its authentication plugin.
+// isPluginRefused reports whether we have aborted a login because of its authentication plugin.
 func isPluginRefused(err error) bool {
 	return errors.Is(err, errClearText) || unknownMethod.MatchString(err.Error())
 }
