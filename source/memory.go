@@ -120,7 +120,7 @@ const droppedIDPrefix = "dropped@"
 // name is created later, even an empty one, the entry causes a Gap, so that a backfill replaces the
 // old rows.
 func (c Coverage) WithTableDropped(droppedAt time.Time, until Position) Coverage {
-	if _, dropped := c.DroppedAt(); !dropped {
+	if !c.IsDropped() {
 		c.ID = fmt.Sprintf("%s%d %s", droppedIDPrefix, droppedAt.Unix(), c.ID)
 		c.Until = until
 	}

@@ -33,10 +33,7 @@ func (r *pipelineRebuilder) tablesOf(topic string) []publishedTable {
 }
 
 func (r *pipelineRebuilder) addTables(p *supervisor.Pipeline) {
-	covered := slicesx.WithoutFunc(cluster.PipelineState(r.collector.Peers, p.Name).Covered, func(c source.Coverage) bool {
-		_, isDropped := c.DroppedAt()
-		return isDropped
-	})
+	covered := slicesx.WithoutFunc(cluster.PipelineState(r.collector.Peers, p.Name).Covered, source.Coverage.IsDropped)
 	names := source.TablesOf(covered)
 	isCaptured := slicesx.Set(names)
 

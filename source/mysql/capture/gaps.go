@@ -133,7 +133,7 @@ func (t *Tracker) CapturedTables() []string { return t.TablesInDatabases(nil) }
 func (t *Tracker) TablesInDatabases(databases []string) []string {
 	tables := slices.Collect(maps.Keys(t.notStoredYet))
 	for _, known := range t.stored.entries() {
-		if !isDropped(known) {
+		if !known.IsDropped() {
 			tables = append(tables, known.Table)
 		}
 	}

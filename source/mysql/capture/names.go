@@ -17,7 +17,7 @@ func (t *Tracker) OnTableCreated(ctx context.Context, table string, proven bool)
 	delete(t.state.originalNames, table) // the entry belonged to an earlier table of this name
 
 	known, _ := t.stored.storedEntryForTable(table)
-	if t.stored.isStoredAsCaptured(table) || !proven && !isDropped(known) {
+	if t.stored.isStoredAsCaptured(table) || !proven && !known.IsDropped() {
 		return nil
 	}
 
@@ -135,7 +135,7 @@ func (t *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 
 	changed := false
 	for i := range covered {
-		if !gone.Has(covered[i].Table) || isDropped(covered[i]) {
+		if !gone.Has(covered[i].Table) || covered[i].IsDropped() {
 			continue
 		}
 

@@ -44,7 +44,7 @@ func (t *Tracker) stopCapturingUnconfiguredTables(ctx context.Context) error {
 		schema, _ := source.SplitName(known.Table)
 
 		switch {
-		case isDropped(*known), t.selector.Captures(known.Table):
+		case known.IsDropped(), t.selector.Captures(known.Table):
 		case t.selector.AnyRuleMatches(known.Table), slices.Contains(catalog.SystemSchemas(), schema):
 			known.Table = ""
 		default:

@@ -109,7 +109,7 @@ func (s *State) RecordLostBinlog(ctx context.Context, memory source.PipelineStat
 func gapsForTables(tables []source.Coverage, at source.Position, cause string) []source.Gap {
 	gaps := make([]source.Gap, 0, len(tables))
 	for _, known := range tables {
-		if !isDropped(known) {
+		if !known.IsDropped() {
 			gaps = append(gaps, source.Gap{Table: known.Table, To: at, Cause: cause})
 		}
 	}

@@ -53,13 +53,13 @@ func (l *storedList) storedEntryForTable(table string) (source.Coverage, bool) {
 // not mark it as dropped.
 func (l *storedList) isStoredAsCaptured(table string) bool {
 	known, ok := l.storedEntryForTable(table)
-	return ok && !isDropped(known)
+	return ok && !known.IsDropped()
 }
 
 // isTableSkipped reports whether the stored list of captured tables marks a table as unpublishable.
 func (l *storedList) isTableSkipped(table string) bool {
 	known, _ := l.storedEntryForTable(table)
-	return known.Until != "" && !isDropped(known)
+	return known.Until != "" && !known.IsDropped()
 }
 
 // saveTablesAndGaps replaces the stored list of captured tables, and adds gaps (missed
@@ -103,11 +103,6 @@ func (l *storedList) saveTablesAndLogGaps(ctx context.Context, covered []source.
 	return nil
 }
 
-func isDropped(capturedTable source.Coverage) bool {
-	_, dropped := capturedTable.DroppedAt()
-	return dropped
-}
-
 // withoutTables removes tables from a list of captured tables.
 func withoutTables(covered []source.Coverage, tables ...string) []source.Coverage {
 	removed := slicesx.Set(tables)
@@ -127,7 +122,7 @@ func newCapturedTableEntry(table string, since source.Position) source.Coverage 
 // such a list, a table that it lacks or marks as dropped is not captured now. The stream captures
 // that table later, and records its missed changes.
 func InitialCapturedTables(storedTables []source.Coverage, tables []string) []source.Coverage {
-	covered := slicesx.Filter(storedTables, isDropped)
+	covered := slicesx.Filter(storedTables, source.Coverage.IsDropped)
 
 	byName := make(map[string]source.Coverage, len(storedTables))
 	for _, c := range slices.Backward(storedTables) {
@@ -137,7 +132,7 @@ func InitialCapturedTables(storedTables []source.Coverage, tables []string) []so
 	for _, table := range tables {
 		stored, known := byName[table]
 		switch {
-		case known && isDropped(stored):
+		case known && stored.IsDropped():
 		case known && stored.Until != "": // stays skipped until its gap is closed
 			covered = append(covered, stored)
 		case known || len(storedTables) == 0:

@@ -149,7 +149,7 @@ func (t *Tracker) StartOrResumeCapturingTable(ctx context.Context, table string)
 		return nil
 	case t.stored.isStoredAsCaptured(table):
 		return t.resumePublishingTable(ctx, table, *t.at)
-	case isDropped(known) && isRereadingEventsBefore(known.Until, *t.at):
+	case known.IsDropped() && isRereadingEventsBefore(known.Until, *t.at):
 		return nil
 	}
 
@@ -264,7 +264,7 @@ func (t *Tracker) storeTablesAsCaptured(ctx context.Context, tables, emptyTables
 	var gaps []source.Gap
 	for _, table := range tables {
 		known, _ := t.stored.storedEntryForTable(table)
-		returns := isDropped(known) && !known.IsDroppedShadow()
+		returns := known.IsDropped() && !known.IsDroppedShadow()
 		if t.Shadows.Has(table) || empty[table] && !returns {
 			continue
 		}

@@ -166,7 +166,7 @@ func (pb *Publisher) SaveInitialCapturedTables(ctx context.Context, conn *pgx.Co
 			continue
 		}
 
-		if _, dropped := c.DroppedAt(); !dropped {
+		if !c.IsDropped() {
 			c = withDropState(c.WithTableDropped(time.Now(), head.BeginningOfSameTimeline()), source.DropUnproven)
 		}
 		covered = append(covered, c)
@@ -186,7 +186,7 @@ func (pb *Publisher) buildCapturedTableList(ctx context.Context, conn *pgx.Conn,
 
 	previousByOID := make(map[uint32]source.Coverage, len(previous))
 	for _, c := range previous {
-		if _, dropped := c.DroppedAt(); !dropped {
+		if !c.IsDropped() {
 			previousByOID[parseOIDFromCapturedTableID(c.ID)] = c
 		}
 	}

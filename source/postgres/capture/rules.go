@@ -66,7 +66,7 @@ func (pb *Publisher) filterPublishableTables(p *Publication, found []catalog.Tab
 func tablesWithAssignedTopics(captured []source.Coverage, tableExists func(name string) bool) []string {
 	names := make([]string, 0, len(captured))
 	for _, c := range captured {
-		if _, dropped := c.DroppedAt(); !dropped || tableExists(c.Table) {
+		if !c.IsDropped() || tableExists(c.Table) {
 			names = append(names, c.Table)
 		}
 	}

@@ -422,7 +422,7 @@ func (tr *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 		e = inv.byName(c.Table) // another table may have taken the name of a dropped one
 	}
 
-	_, dropped := c.DroppedAt()
+	dropped := c.IsDropped()
 	switch {
 	case e == nil && dropped:
 		return c, true, nil

@@ -15,7 +15,7 @@ import (
 func (tr *Tracker) markDrops(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) error {
 	formerIDs := map[string]string{}
 	for _, c := range before {
-		if _, dropped := c.DroppedAt(); !dropped {
+		if !c.IsDropped() {
 			formerIDs[c.Table] = c.ID
 		}
 	}
@@ -23,7 +23,7 @@ func (tr *Tracker) markDrops(ctx context.Context, conn *pgx.Conn, before, after 
 	vanished := map[int]uint32{} // the OIDs, by index in after
 	var oids []uint32
 	for i, c := range after {
-		if _, dropped := c.DroppedAt(); dropped && formerIDs[c.Table] != "" {
+		if c.IsDropped() && formerIDs[c.Table] != "" {
 			vanished[i] = parseOIDFromCapturedTableID(formerIDs[c.Table])
 			oids = append(oids, vanished[i])
 		}
