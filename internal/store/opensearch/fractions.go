@@ -2,9 +2,7 @@ package opensearch
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
@@ -49,7 +47,7 @@ func (ix *Index) CheckTruncatedDecimals(ctx context.Context, documents [][]byte)
 		return truncatedDecimalWarnings(indexes[at], "the index maps", fields), nil
 	}
 
-	trial, err := ix.probeDynamicMapping(ctx, fields, nil)
+	trial, err := ix.probeDynamicMapping(ctx, commandTrial, fields, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -129,7 +127,9 @@ func collectNumberSamples(all map[string]numberSamples, path string, value any) 
 // document to a temporary index, and returns that index's mapping. To get the worst case, it gives
 // a field an integer value if any sample document has an integer there. A real index is needed,
 // because only the engine knows the effect of its index templates. doubles is for MapAsDouble.
-func (ix *Index) probeDynamicMapping(ctx context.Context, fields map[string]numberSamples, doubles []string) (index *indexInfo, err error) {
+func (ix *Index) probeDynamicMapping(
+	ctx context.Context, prefix string, fields map[string]numberSamples, doubles []string,
+) (index *indexInfo, err error) {
 	document := map[string]any{}
 	for path, n := range fields {
 		object := document
@@ -150,16 +150,16 @@ func (ix *Index) probeDynamicMapping(ctx context.Context, fields map[string]numb
 		return nil, fmt.Errorf("encoding a sample document: %w", err)
 	}
 
-	generation := "trial-" + strings.ToLower(rand.Text()[:8])
-	defer func() { err = errors.Join(err, ix.deleteIndex(context.WithoutCancel(ctx), generation)) }()
-	if err := ix.Create(ctx, generation, target.Owner{}); err != nil {
-		return nil, err
-	}
-	if err := ix.MapAsDouble(ctx, generation, doubles); err != nil {
-		return nil, err
-	}
-	if _, err := ix.Write(ctx, generation, []target.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
-		return nil, err
-	}
-	return ix.fetchIndexInfo(ctx, generation)
+	err = ix.inTrialIndex(ctx, prefix, func(generation string) error {
+		if err := ix.MapAsDouble(ctx, generation, doubles); err != nil {
+			return err
+		}
+		if _, err := ix.Write(ctx, generation, []target.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
+			return err
+		}
+
+		index, err = ix.fetchIndexInfo(ctx, generation)
+		return err
+	})
+	return index, err
 }

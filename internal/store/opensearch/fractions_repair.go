@@ -159,7 +159,12 @@ func (ix *Index) JudgeCutFields(
 func (ix *Index) obstacleToRepair(ctx context.Context, generation, path string) (string, error) {
 	facts, _ := ix.fractions.get(generation, path)
 	if !facts.isProbed {
-		trial, err := ix.probeDynamicMapping(ctx, map[string]numberSamples{path: {integer: true}}, []string{path})
+		if err := ix.deleteTrialsOf(ctx, generation); err != nil {
+			return "", err
+		}
+
+		samples := map[string]numberSamples{path: {integer: true}}
+		trial, err := ix.probeDynamicMapping(ctx, trialOf(generation), samples, []string{path})
 		if err != nil { // not wrapped, because the store would take a loss of that index for its own
 			return "", errors.New("trying the mapping in a temporary index: " + err.Error())
 		}

@@ -63,3 +63,25 @@ func TestCutFields_AreRepairedOnlyIfGuessedAndSmall(t *testing.T) {
 	e.createAndServe(t, "2", first, second)
 	e.requireCount(t, "ALIAS", `{"range": {"data.kg": {"gt": 2}}}`, 1)
 }
+
+func TestTrialIndex_OfKilledProcessIsDeleted(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	e := open(t, "").withTypedColumns(t, "")
+	e.createAndServe(t, "1", `{"data":{"kg":1}}`)
+	requireNoTrial := func(when string) {
+		t.Helper()
+		if left := e.rawRequest(t, "GET", "ALIAS-*trial*", ""); left != "{}" {
+			t.Errorf("%s: got %s, want no temporary index left", when, left)
+		}
+	}
+
+	must(t, e.Create(t.Context(), "1-trial-killed", target.Owner{}))
+	_, _, err := e.JudgeCutFields(t.Context(), "1", []string{"data.kg"})
+	must(t, err)
+	requireNoTrial("after the next trial")
+
+	must(t, e.Create(t.Context(), "1-trial-killed", target.Owner{}))
+	e.createAndServe(t, "2")
+	must(t, e.Remove(t.Context(), "1"))
+	requireNoTrial("after its generation was removed")
+}

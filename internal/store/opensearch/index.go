@@ -3,7 +3,6 @@ package opensearch
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"maps"
@@ -297,7 +296,7 @@ func (ix *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation st
 }
 
 // TryWrite implements target.Writer, using a temporary index.
-func (ix *Index) TryWrite(ctx context.Context, doc target.Document) (err error) {
+func (ix *Index) TryWrite(ctx context.Context, doc target.Document) error {
 	if u, err := url.Parse(ix.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
@@ -310,12 +309,12 @@ func (ix *Index) TryWrite(ctx context.Context, doc target.Document) (err error) 
 		return err
 	}
 
-	generation := "trial-" + strings.ToLower(rand.Text()[:8])
-	defer func() { err = errors.Join(err, ix.deleteIndex(context.WithoutCancel(ctx), generation)) }()
-	if err := ix.Create(ctx, generation, target.Owner{}); err != nil {
-		return err
-	}
+	return ix.inTrialIndex(ctx, commandTrial, func(generation string) error {
+		return ix.tryDocument(ctx, generation, doc)
+	})
+}
 
+func (ix *Index) tryDocument(ctx context.Context, generation string, doc target.Document) error {
 	rejections, err := ix.Write(ctx, generation, []target.Document{doc})
 	if why := rejections[doc.ID]; why != nil {
 		return &kafkasync.Fault{

@@ -28,6 +28,9 @@ func (ix *Index) Remove(ctx context.Context, generation string) error {
 		}
 	}
 
+	if err := ix.deleteTrialsOf(ctx, generation); err != nil {
+		return err
+	}
 	return ix.deleteIndex(ctx, generation)
 }
 
