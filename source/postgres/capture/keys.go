@@ -1,6 +1,7 @@
 package capture
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -52,12 +54,13 @@ func primaryKeyOf(id string) []string {
 	return key
 }
 
-// primaryKeyHistory holds the current and former primary keys of each table. It is kept for the
-// life of the process.
+// primaryKeyHistory holds the current and former primary keys of each table. It outlives the stream.
 type primaryKeyHistory struct {
 	mu sync.Mutex
 	// byTable lists each table's keys, newest last. The WAL may still contain rows with older keys.
 	byTable map[uint32][][]string
+	// goneAt holds the end of the WAL when a table was first missed.
+	goneAt map[uint32]pglogrepl.LSN
 }
 
 func (h *primaryKeyHistory) setCurrentKey(tableOID uint32, key []string) {
@@ -102,6 +105,24 @@ func (h *primaryKeyHistory) newestMatchingKey(table uint32, fits func(key []stri
 		}
 	}
 	return nil
+}
+
+// forgetAllBut forgets the keys of the other tables, once no row of theirs can be read again.
+func (h *primaryKeyHistory) forgetAllBut(present map[uint32]bool, endOfWAL, confirmed pglogrepl.LSN) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	goneAt := map[uint32]pglogrepl.LSN{}
+	for oid := range h.byTable {
+		switch at := cmp.Or(h.goneAt[oid], endOfWAL); {
+		case present[oid]:
+		case at <= confirmed:
+			delete(h.byTable, oid)
+		default:
+			goneAt[oid] = at
+		}
+	}
+	h.goneAt = goneAt
 }
 
 // loadPrimaryKeys loads the primary key definitions that are stored in Raft with the captured

@@ -407,6 +407,7 @@ func (tr *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 		tr.Skipped.invalidateSkipDecisions() // rows of a table that is no longer captured may have to be skipped
 	}
 	tr.Names.settle(tr.ConfirmedLSN())
+	tr.forgetVanishedTables(inv, after, now)
 
 	tr.publisher.unpublishUnneededTables(ctx, conn, inv.publication, tr.log)
 	return incomplete

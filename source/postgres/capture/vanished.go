@@ -2,7 +2,9 @@ package capture
 
 import (
 	"context"
+	"maps"
 
+	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -53,4 +55,22 @@ func (tr *Tracker) markDrops(ctx context.Context, conn *pgx.Conn, before, after 
 // withDropState sets the state of a table that has just been marked as dropped.
 func withDropState(c source.Coverage, state source.DropState) source.Coverage {
 	return c.WithDrop(source.Drop{At: c.Drop().At, State: state, PrimaryKey: primaryKeyOf(c.ID)})
+}
+
+// forgetVanishedTables frees what State holds for the tables that are neither in the inventory nor
+// in the list of captured tables.
+func (tr *Tracker) forgetVanishedTables(inv *tableInventory, captured []source.Coverage, endOfWAL pglogrepl.LSN) {
+	present := make(map[uint32]bool, len(inv.entries))
+	for i := range inv.entries {
+		present[inv.entries[i].OID] = true
+	}
+	for _, c := range captured {
+		present[parseOIDFromCapturedTableID(c.ID)] = true
+	}
+
+	tr.keys.forgetAllBut(present, endOfWAL, tr.ConfirmedLSN())
+	maps.DeleteFunc(tr.originalNames, func(oid uint32, _ string) bool { return !present[oid] })
+	maps.DeleteFunc(tr.reconnectAt, func(membership string, _ pglogrepl.LSN) bool {
+		return !present[parseOIDFromCapturedTableID(membership)]
+	})
 }
