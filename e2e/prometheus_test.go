@@ -90,6 +90,8 @@ func startScrapedConsumer(t *testing.T, topic string) string {
 		Brokers: []string{devtest.Kafka(t).Brokers()},
 		Topics:  []string{topic},
 		Name:    topic + "-indexer",
+
+		DeadLetters: topic + "-dead",
 	}
 	c := startConsumer(t, cfg, func([]kafkasync.Message) {})
 
