@@ -174,12 +174,13 @@ type task struct {
 // of its own.
 func (gen *generation) backgroundTasks() []task {
 	fill := &filler{gen: gen}
+	retry := &retrier{gen: gen}
 	watch := &monitor{gen: gen}
 	analyze := &analyzer{gen: gen}
 	tasks := []task{
 		{"load", afterReport, false, []step{
 			fill.createPlannedGeneration,
-			gen.charged(write.Changes, fill.retryRejectedDocuments),
+			gen.charged(write.Changes, retry.rewriteRejectedDocuments),
 			gen.charged(write.Loads, fill.sweepStaleDocsAndGoLive),
 		}},
 		{"consume", afterReport, true, []step{gen.consume}},

@@ -4,23 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
-	"github.com/kafkasync/kafkasync/internal/store/write"
 )
-
-// retryInterval is how often rejected documents are retried, in case the mapping was fixed.
-const retryInterval = 10 * time.Minute
 
 // filler is the task that takes a generation through the stages of its fill.
 type filler struct {
-	retriedAt     time.Time // see retryFailingDocuments
 	gen           *generation
 	ownerConflict error // what blocks createIfTargetIsOurs
 	created       bool  // this process has created the generation
@@ -233,25 +225,4 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 		return failingTenantsHold(name, next)
 	}
 	return nil
-}
-
-// retryRejectedDocuments reloads and rewrites the rejected documents every retryInterval.
-func (f *filler) retryRejectedDocuments(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if len(known.Rejected) == 0 || answer.Now.Sub(known.Retried) < retryInterval {
-		return f.retryFailingDocuments(ctx, known)
-	}
-	if err := f.gen.rewriteDocuments(ctx, slices.Sorted(maps.Keys(known.Rejections()))); err != nil {
-		return err
-	}
-	return f.gen.leader.Send(ctx, record.Event{Generation: f.gen.name, Retried: true})
-}
-
-// retryFailingDocuments rewrites the documents that were rejected because each write failed.
-func (f *filler) retryFailingDocuments(ctx context.Context, known *record.Generation) error {
-	ids := write.FailingIDs(known)
-	if len(ids) == 0 || time.Since(f.retriedAt) < write.FailingFor {
-		return nil
-	}
-	defer func() { f.retriedAt = time.Now() }()
-	return f.gen.rewriteDocuments(ctx, ids)
 }

@@ -25,7 +25,7 @@ func TestFailingDocument_IsRetriedBeforeOtherRejectedOnes(t *testing.T) {
 		{ID: "2", Why: "ugly"},
 	}
 
-	err := (&filler{gen: s.generation}).retryRejectedDocuments(t.Context(), &record.Answer{}, s.record.Next)
+	err := (&retrier{gen: s.generation}).rewriteRejectedDocuments(t.Context(), &record.Answer{}, s.record.Next)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -165,7 +165,7 @@ func (v *vectorizer) embedPendingDocuments(ctx context.Context, _ *record.Answer
 		before := v.pendingVectors.Load()
 
 		// A document that the target has rejected keeps its outdated vectors, and is left to
-		// retryRejectedDocuments.
+		// the retrier.
 		rejected := v.gen.cachedRaftState().Rejections()
 		ids = slices.DeleteFunc(ids, func(id string) bool { return rejected[id] != "" })
 		if err := v.gen.writer.Write(ctx, target.NewDocuments(ids, version)); err != nil {

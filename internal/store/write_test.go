@@ -308,7 +308,7 @@ func TestLoad_SlowRowsDoNotBlockOtherRows(t *testing.T) {
 		s.rows["999"] = "row"
 		s.generation = newGeneration(s.generation.store, s.record.Next, func() {}) // loads large parts again
 		later := &record.Answer{Now: time.Now().Add(retryInterval)}
-		err := (&filler{gen: s.generation}).retryRejectedDocuments(t.Context(), later, s.record.Next)
+		err := (&retrier{gen: s.generation}).rewriteRejectedDocuments(t.Context(), later, s.record.Next)
 		if err != nil || len(s.docs) != 993 {
 			t.Errorf("got %v and %d documents, want 993, with the corrected one", err, len(s.docs))
 		}

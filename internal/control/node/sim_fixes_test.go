@@ -94,6 +94,7 @@ func remediesByHand() []remedy {
 		cause: func(s *simStoreCluster) {
 			s.target.rejects.Store(hasName("odd"))
 			s.db.Commit(steps(sourcetest.Update, 1, 1, "odd"))
+			sleep(2 * time.Minute) // past the early retry
 		},
 		says:   "the index mapping",
 		byHand: func(s *simStoreCluster) { s.target.rejects.Store(nil) },
