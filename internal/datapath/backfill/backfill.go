@@ -175,7 +175,7 @@ const (
 	// pollPausePerBackfill prolongs that interval if thousands of backfills are unfinished, because
 	// a poll visits them all.
 	pollPausePerBackfill = 100 * time.Microsecond
-	// reloadInterval is how often a poll examines a Raft state that has not changed.
+	// reloadInterval is how often, at most, a poll examines a Raft state that has not changed.
 	reloadInterval = 10 * time.Second
 	// idleTimeout is how long an unused connection stays open.
 	idleTimeout = 10 * time.Second

@@ -110,7 +110,7 @@ func (s *schedule) poll(ctx context.Context) {
 	if !sameTables {
 		s.indexCapturedTables(view.Covered)
 	}
-	if !same || len(s.txWaiter.answers) > 0 || time.Since(s.lastReload) >= reloadInterval {
+	if !same || len(s.txWaiter.answers) > 0 || time.Since(s.lastReload) >= reloadPause(&view) {
 		s.reloadBackfillsFromRaft(ctx, &view)
 		s.view = view
 		s.lastReload = time.Now()
@@ -206,6 +206,13 @@ func (s *schedule) indexBackfills() {
 // pollPause returns the time between two polls.
 func (s *schedule) pollPause() time.Duration {
 	return max(pollInterval, time.Duration(len(s.backfills))*pollPausePerBackfill)
+}
+
+// reloadPause returns the time between two reloads of a state that has not changed. A reload visits
+// every gap, and with "backfill: gaps", each table keeps its initial one.
+func reloadPause(view *View) time.Duration {
+	const pausePerGap = 2 * time.Millisecond
+	return max(reloadInterval, time.Duration(len(view.Gaps))*pausePerGap)
 }
 
 // retryTime returns when a waiting backfill may try again. If thousands wait, the pause is longer
