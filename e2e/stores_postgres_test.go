@@ -165,6 +165,7 @@ func TestStore_KeepsPostgresTableEqualToQuery(t *testing.T) {
 	s.expectOutput(0, append(target, "variants"), "Add to the stores section", `CREATE TABLE "search"."variants"`)
 	// With the default topic, a store could not read search.products beside public.products.
 	s.edit(`- match: "*.*"`, "- topic: '{schema}.{table}'\n        match: '*.*'")
+	s.edit("  token: ", "  token: "+operatorToken+" # instead of ")
 	s.edit("    postgres:\n      url: ", "    reconcile_share: 100%\n    postgres:\n      url: ")
 
 	// Rows of another program are replaced only by 'store adopt'.

@@ -53,7 +53,7 @@ func TestCheck_SuggestedFixesResolveServerProblems(t *testing.T) {
 		},
 		{
 			"no free slot",
-			"SELECT pg_create_logical_replication_slot('other', 'test_decoding'); ALTER SYSTEM SET max_replication_slots = 1;",
+			"SELECT pg_create_logical_replication_slot('other', 'pgoutput'); ALTER SYSTEM SET max_replication_slots = 1;",
 			true, hold, fails, "P03", "all 1 replication slots",
 		},
 		{

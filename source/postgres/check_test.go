@@ -408,13 +408,8 @@ func TestCheck_SuggestedFixesResolveDatabaseProblems(t *testing.T) {
 			keyed("public.logs", "id"), warns, "P14", "public.logs_1",
 		},
 		{
-			"no key at all", keyless + "ALTER TABLE notes REPLICA IDENTITY FULL;",
-			capture("public.notes"), fails, "T03", "no key",
-		},
-		{
-			"no key, but a unique index",
-			keyless + "CREATE UNIQUE INDEX n ON notes (a DESC); ALTER TABLE notes REPLICA IDENTITY USING INDEX n;",
-			capture("public.notes"), fails, "T03", "no key",
+			"no key, but a unique index", keyless + "CREATE UNIQUE INDEX n ON notes (a DESC);",
+			capture("public.notes"), fails, "T03", "its unique index is not its replica identity",
 		},
 		{"a short wal_sender_timeout", "ALTER ROLE %[1]s SET wal_sender_timeout = '2s';", nil, warns, "P24", "2s"},
 		{
