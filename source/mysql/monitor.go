@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
@@ -326,9 +327,6 @@ func (m *monitor) watchTables(ctx context.Context) {
 	lastWarning := ""
 	var listings wait.DutyCycle
 
-	tables := &tableLister{dialer: m.dialer, server: m.server, selector: m.selector}
-	defer tables.disconnect()
-
 	for rest := time.Duration(0); wait.For(ctx, rest); {
 		rest = listInterval
 		if m.listing.Load() != nil {
@@ -340,7 +338,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 		}
 
 		began := time.Now()
-		err := m.sendTableListToStream(ctx, tables)
+		err := m.sendTableListToStream(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -353,27 +351,26 @@ func (m *monitor) watchTables(ctx context.Context) {
 	}
 }
 
-// sendTableListToStream lists the captured tables, and passes the list to the stream.
-func (m *monitor) sendTableListToStream(ctx context.Context, tables *tableLister) error {
-	l, err := tables.list(ctx, m.binlogEnd())
+// sendTableListToStream lists the captured tables, and passes the list to the stream. It connects
+// each time, because a connection keeps the global privileges that its user had when it was opened.
+func (m *monitor) sendTableListToStream(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, listTimeout)
+	defer cancel()
+
+	c, err := m.server.Connect(ctx)
 	if err != nil {
 		return err
 	}
+	defer c.Close()
 
-	m.listing.Store(l)
-	wait.Notify(m.listed)
-	return nil
-}
-
-// binlogEnd returns the newest binlog file as of the last poll; the zero value before the first.
-func (m *monitor) binlogEnd() binlog.File {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-
-	if len(m.files) == 0 {
-		return binlog.File{}
-	}
-	return m.files[len(m.files)-1]
+	return redial.WhileBusy(ctx, m.dialer.Pin(c).IsRunningQuery, func(ctx context.Context) error {
+		l, err := capture.List(ctx, c, m.selector)
+		if err == nil {
+			m.listing.Store(l)
+			wait.Notify(m.listed)
+		}
+		return err
+	})
 }
 
 // checkServerRole checks whether the server is writable and whether it waits for a replica. If the
