@@ -114,6 +114,12 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 		{"destination", "-rest 0 -only destination -products 2000 -rounds 1", []string{
 			"| a plain script, s | ", "| `Verify`, s | ",
 		}},
+		{"sustained", "-rest 0 -only sustained -backlog 4000 -rows 2000 -rounds 1", []string{
+			"| 1 | kafkasync to Kafka | ", "| 1000 | pg_recvlogical to /dev/null | ",
+		}},
+		{"replica", "-rest 0 -only replica -busy-for 10s -products 2000", []string{
+			"| the primary | ", "| a replica | ", " times the CPU",
+		}},
 		{"many", "-rest 0 -only many,restarts -many 3x20 -restarts 3x20 -brokers embedded -rounds 1", []string{
 			"| | 3 stores of 20 rows, embedded |", "| a changed row that all stores read, p50 ms | ",
 			"| idle, SQL statements a second | ", "| SIGKILL: documents written | ",

@@ -42,7 +42,7 @@ func describeEnvironment(ctx context.Context, o *options, r *rig.Rig) (string, e
 	}
 	text += report.Row(r.DB.Labels().Server, version)
 
-	if o.runsRounds() {
+	if o.usesProducts() {
 		text += report.Row("rows", fmt.Sprintf("%d of %.0f bytes in 11 columns", r.Rows, rowBytes))
 	}
 	return text, nil

@@ -36,7 +36,7 @@ func run(ctx context.Context, o *options, out, progress io.Writer) (err error) {
 	r := &rig.Rig{Options: o.Options, Progress: progress}
 	defer func() { err = errors.Join(err, r.Close()) }()
 
-	if !o.runsRounds() {
+	if !o.usesProducts() {
 		r.Rows = 1 // the other parts create their own tables
 	}
 	if o.Runs(partGap) {

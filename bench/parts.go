@@ -99,9 +99,11 @@ func partNames(parts []part) []string {
 	return slicesx.Map(parts, func(p part) string { return p.name })
 }
 
-// runsRounds reports whether a part uses the rows of the table "products".
-func (o *options) runsRounds() bool {
-	return slices.ContainsFunc(o.selectedParts(), func(p part) bool { return p.benchmark == &o.rounds })
+// usesProducts reports whether a part uses the rows of the table "products".
+func (o *options) usesProducts() bool {
+	return slices.ContainsFunc(o.selectedParts(), func(p part) bool {
+		return p.benchmark == &o.rounds || p.benchmark == &o.sustained
+	})
 }
 
 // furtherComponents returns what must be installed besides Kafka and the database.
