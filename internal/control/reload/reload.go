@@ -48,7 +48,8 @@ type Config struct {
 type Watcher struct {
 	cfg     Config
 	running config.Config // the config in effect
-	files   string        // the hash of the files that its stores refer to, as of the last reload
+	paths   []string      // of the files that its stores refer to
+	files   string        // the hash of those files, as of the last reload
 	seen    string        // the hash of all files at the last comparison
 	refused error         // the error of the last reload; nil once a file has changed again
 	pending atomic.Pointer[[]kafkasync.Fault]
@@ -59,10 +60,12 @@ type Watcher struct {
 
 // New returns a Watcher. loaded must be the unmodified result of config.Load.
 func New(loaded config.Config, cfg Config) *Watcher {
+	paths := referencedFiles(loaded.Stores)
 	w := &Watcher{
 		cfg:       cfg,
 		running:   loaded,
-		files:     hashFiles(referencedFiles(loaded.Stores)...),
+		paths:     paths,
+		files:     hashFiles(paths...),
 		requests:  make(chan chan<- outcome),
 		clustered: len(loaded.Cluster.Nodes) > 1,
 	}
@@ -120,7 +123,7 @@ func (w *Watcher) filesChanged() bool {
 	}
 
 	before := w.seen
-	w.seen = hashFiles(append(referencedFiles(w.running.Stores), path)...)
+	w.seen = hashFiles(append([]string{path}, w.paths...)...)
 	return w.seen != before
 }
 
@@ -152,7 +155,8 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 
 	changed := w.storesChanged(loaded)
 	newTableQueries := storesWithNewTableQuery(w.running.Stores, loaded.Stores)
-	files := hashFiles(referencedFiles(loaded.Stores)...)
+	paths := referencedFiles(loaded.Stores)
+	files := hashFiles(paths...)
 	if changed {
 		if err := w.cfg.Apply(ctx, loaded.Stores); err != nil {
 			return outcome{err: err}
@@ -160,6 +164,7 @@ func (w *Watcher) reload(ctx context.Context) outcome {
 
 		w.running.Stores = loaded.Stores
 		w.running.StoresProblem = nil
+		w.paths = paths
 		w.files = files
 	}
 	return outcome{storesChanged: changed, newTableQueries: newTableQueries, needsRestart: changedKeys(&w.running, loaded)}
