@@ -85,3 +85,24 @@ func TestStoreDefinition_HashIsStableAcrossReleases(t *testing.T) {
 		opened.Close(t.Context())
 	}
 }
+
+func TestStoreDefinition_HashIgnoresWhereDocumentsAreLoaded(t *testing.T) {
+	const primary = `url: "postgres://cdc@127.0.0.1/shop"}}`
+	const replica = `read_url: "postgres://cdc@127.0.0.2/shop", ` + primary + "\n    loads: replica"
+	const store = `  - {name: s, pipeline: shop, table: public.products, opensearch: {url: "http://s", index: products}}`
+
+	cfg, err := config.Parse("f.yaml", []byte(strings.Replace(hashedPipelines, primary, replica, 1)+store), nil)
+	if err != nil || !cfg.Pipelines[0].AllReplicaLoads {
+		t.Fatalf("got %v and %+v, want a config file with loads: replica", err, cfg)
+	}
+
+	opened, err := Open(cfg, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer opened.Close(t.Context())
+
+	if got := opened.All[0].Definition.Hash; got != "a7116b8141199e3c" {
+		t.Errorf("got hash %s, want that of the same store on the primary", got)
+	}
+}
