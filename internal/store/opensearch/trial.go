@@ -29,14 +29,18 @@ func (ix *Index) inTrialIndex(ctx context.Context, prefix string, try func(gener
 
 // deleteTrialsOf deletes the temporary indexes that a killed process has left for a generation.
 func (ix *Index) deleteTrialsOf(ctx context.Context, generation string) error {
-	left, err := ix.describeIndexes(ctx, ix.indexName(trialOf(generation))+"*")
+	prefix := trialOf(generation)
+	found, err := ix.describeIndexes(ctx, ix.indexName(prefix)+"*")
 	if err != nil {
 		return err
 	}
 
-	for _, index := range left {
-		trial := strings.TrimPrefix(index.name, ix.client.cfg.indexPrefix())
-		if err := ix.deleteIndex(ctx, trial); err != nil {
+	for _, index := range found {
+		suffix, isTrial := strings.CutPrefix(index.name, ix.indexName(prefix))
+		if !isTrial { // the pattern also matches aliases
+			continue
+		}
+		if err := ix.deleteIndex(ctx, prefix+suffix); err != nil {
 			return err
 		}
 	}
