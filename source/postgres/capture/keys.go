@@ -54,7 +54,8 @@ func primaryKeyOf(id string) []string {
 	return key
 }
 
-// primaryKeyHistory holds the current and former primary keys of each table. It outlives the stream.
+// primaryKeyHistory holds the current and former primary keys of each table. It outlives the
+// stream.
 type primaryKeyHistory struct {
 	mu sync.Mutex
 	// byTable lists each table's keys, newest last. The WAL may still contain rows with older keys.
