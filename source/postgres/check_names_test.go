@@ -43,6 +43,7 @@ func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
 	}
 
 	// One fix uncovers the next problem.
+	setting := stringSettings(t, p)[0]
 	for range 5 {
 		pasted := map[string]bool{}
 		var script strings.Builder
@@ -52,18 +53,28 @@ func TestCheck_FixesWithHostileNamesCanBePasted(t *testing.T) {
 			}
 			pasted[f.Fix] = true
 		}
-		p.runSQL(t, "SET standard_conforming_strings = off;\n"+script.String())
+		p.runSQL(t, "SET standard_conforming_strings = "+setting+";\n"+script.String())
 	}
 
 	p.requireNoProblems(t)
 	p.runSQL(t, "TABLE canary; DROP PUBLICATION "+quote.PostgresName(p.cfg.Publication))
 }
 
+// stringSettings returns the values of standard_conforming_strings that the server accepts, the one
+// that is harder to quote for first.
+func stringSettings(t *testing.T, p *checkFixture) []string {
+	t.Helper()
+	if query(t, p.adminURL, "SELECT (current_setting('server_version_num')::int >= 190000)::text") == "true" {
+		return []string{"on"}
+	}
+	return []string{"off", "on"}
+}
+
 func TestQuoteText_MeansTheSameUnderEverySetting(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	p := newCheckFixture(t, sharedDatabase(t))
 
-	for _, setting := range []string{"on", "off"} {
+	for _, setting := range stringSettings(t, p) {
 		var script strings.Builder
 		script.WriteString("SET standard_conforming_strings = " + setting + ";\n")
 		for _, name := range quotetest.Names() {

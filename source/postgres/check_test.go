@@ -547,7 +547,8 @@ func TestCheck_SuggestedFixesResolveConfigProblems(t *testing.T) {
 			"a slot of another plugin", "SELECT pg_create_logical_replication_slot('%[1]s', 'test_decoding');", nil,
 			"P15", "test_decoding", "names that are not in use", func(p *checkFixture) {
 				// P26 would warn of the slot. The cleanup needs one of its name.
-				p.runSQL(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s'); SELECT pg_create_physical_replication_slot('%[1]s');", p.cfg.Slot))
+				p.runSQL(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s');", p.cfg.Slot))
+				p.runSQL(t, fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput');", p.cfg.Slot))
 				p.cfg.Slot += "_2"
 			},
 		},
