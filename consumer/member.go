@@ -22,7 +22,7 @@ const (
 	checkInterval = time.Millisecond
 	// commitEvery is the commit interval. It bounds how much is redelivered after a crash.
 	commitEvery = 200 * time.Millisecond
-	// idleEvery is how often a member wakes up when it has nothing to handle or commit.
+	// idleEvery is how often an idle member wakes up to do its periodic work.
 	idleEvery = time.Second
 )
 
@@ -190,7 +190,7 @@ func (m *groupMember) handleWorkerExit(ctx context.Context, p *partition) error 
 // startWorkers starts a worker for each idle partition that has records. It returns how long Poll
 // may wait, and the partitions whose offset is no longer valid.
 func (m *groupMember) startWorkers(ctx context.Context) (limit time.Duration, gone []rdkafka.Position, _ error) {
-	limit = wait.ClockAlignedPause(idleEvery)
+	limit = wait.ClockAlignedPause(m.idleInterval())
 	for at, p := range m.Partitions {
 		if p.busy || wait.IsClosed(p.stop) || m.lingering[at] != nil {
 			wait.Notify(p.arrivals)
@@ -209,6 +209,9 @@ func (m *groupMember) startWorkers(ctx context.Context) (limit time.Duration, go
 			b = p.nextBatch()
 		}
 		m.updateFetchErrorStatus(ctx, p, b != nil)
+		if p.fetchErrs > 0 {
+			limit = min(limit, idleEvery) // no event says that the errors have ended
+		}
 
 		if b == nil {
 			switch err := p.readingStoppedError(); {
@@ -229,6 +232,15 @@ func (m *groupMember) startWorkers(ctx context.Context) (limit time.Duration, go
 		limit = min(limit, commitEvery)
 	}
 	return limit, gone, nil
+}
+
+// idleInterval returns how long the member may sleep when it has nothing to handle or commit. A
+// group's client does periodic work in Poll, while a standalone one has a goroutine for that.
+func (m *groupMember) idleInterval() time.Duration {
+	if m.cfg.pool.IsStandalone() {
+		return m.pollInterval
+	}
+	return idleEvery
 }
 
 // fetchErrorTTL is how long a partition must go without a fetch error to count as healthy again.
