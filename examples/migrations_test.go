@@ -59,7 +59,7 @@ func TestRailsShop_EverydayMigrationsResendNothing(t *testing.T) {
 func TestDjangoShop_EverydayMigrationsResendNothing(t *testing.T) {
 	tier.Set(t, tier.Examples)
 
-	requirements := slices.Concat(readFile(t, "django-shop/requirements.txt"), []byte("PyMySQL==1.1.2\n"))
+	requirements := slices.Concat(readFile(t, "django-shop/requirements.txt"), []byte("PyMySQL==1.2.4\n"))
 	python, err := devstack.InstallPythonPackages(t.Context(), t.Output(), "example-django-mysql", requirements)
 	if err != nil {
 		t.Fatal(err)

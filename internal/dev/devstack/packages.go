@@ -42,7 +42,7 @@ func InstallNodePackages(ctx context.Context, log io.Writer, name string, manife
 		return "", err
 	}
 
-	return dir, installOnce(ctx, func() bool { return exists(dir) && isOnPath("node") }, func() error {
+	return dir, installOnce(ctx, func() bool { return exists(dir) }, func() error {
 		return npmInstall(ctx, log, dir, manifest, lock)
 	})
 }
@@ -61,13 +61,7 @@ func pythonPackagesInstalled(dir string) bool {
 func pipInstallInVirtualEnv(ctx context.Context, log io.Writer, dir string, requirements []byte) error {
 	logInstalling(log, "packages of Python into %s", dir)
 	if err := createVirtualEnv(ctx, dir); err != nil {
-		// Debian ships venv and pip in a separate package.
-		if err := aptInstall(ctx, log, "python3-venv"); err != nil {
-			return err
-		}
-		if err := createVirtualEnv(ctx, dir); err != nil {
-			return err
-		}
+		return err
 	}
 
 	wanted := filepath.Join(dir, "wanted.txt")
@@ -95,16 +89,6 @@ func createVirtualEnv(ctx context.Context, dir string) error {
 }
 
 func npmInstall(ctx context.Context, log io.Writer, dir string, manifest, lock []byte) error {
-	if !isOnPath("node") || !isOnPath("npm") {
-		if err := aptInstall(ctx, log, "nodejs", "npm"); err != nil {
-			return err
-		}
-	}
-
-	if exists(dir) {
-		return nil // only node was missing
-	}
-
 	logInstalling(log, "packages of Node into %s", dir)
 	return createDirAtomically(dir, func(_, staged string) error {
 		if err := os.Mkdir(staged, 0o755); err != nil {
