@@ -44,6 +44,12 @@ linters:
     - nolintlint
 
   settings:
+    staticcheck:
+      # The linter's default list, without S1005: errcheck wants the blank identifier in _ = <-errs.
+      checks: [all, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -S1005]
+    modernize:
+      disable:
+        - embedlit # in a literal, the name of the embedded type groups its fields
     exhaustive:
       # A default case handles the remaining values deliberately.
       default-signifies-exhaustive: true

@@ -1,5 +1,5 @@
 # Both stages are of one Debian release: librdkafka is linked with glibc, and a program runs on no older one than it was made with.
-FROM golang:1.26-bookworm AS build
+FROM golang:1.27-bookworm AS build
 WORKDIR /src
 ENV GOCACHE=/var/cache/go-build
 # The modules first: they are fetched again only when this list changes.

@@ -102,12 +102,8 @@ export GORACE := atexit_sleep_ms=0
 # share of one server. Not in a terminal, because Ctrl-C does not reach other sessions.
 OWN_SESSION := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
 
-# All timers of a synctest bubble share one context of the race detector, which crashes if two
-# threads fire them at once (golang/go#78156). It finds races by their order, also on one thread.
-ONE_THREAD := -cpu 1
-
 # go vet is part of make lint.
-GO_TEST = go test $(OWN_SESSION) $(if $(RACE),$(ONE_THREAD)) -vet=off -shuffle=$(SHUFFLE) -p $(JOBS) -parallel $(PARALLEL) $(TESTFLAGS)
+GO_TEST = go test $(OWN_SESSION) -vet=off -shuffle=$(SHUFFLE) -p $(JOBS) -parallel $(PARALLEL) $(TESTFLAGS)
 
 short: ## The unit tests only, without servers
 	go test -short -shuffle=$(SHUFFLE) ./...
@@ -147,7 +143,7 @@ bin/servers:
 	@go build -o $@ ./internal/dev/devstack/servers
 
 # Pinned: other versions have other rules, so make lint would depend on the machine.
-LINT_VERSION := 2.12.2
+LINT_VERSION := 2.16.0
 LINT_DIR     := $(CACHE)/golangci-lint-$(LINT_VERSION)
 LINT         := $(LINT_DIR)/bin/golangci-lint
 
@@ -164,13 +160,9 @@ lint: $(LINT) compile ## golangci-lint, with the type checks
 fmt: $(LINT) ## Formats the code, and applies the linters' automatic fixes
 	$(LINT) run --fix ./...
 
-# conda-forge's build saves minutes of compiling.
+# The linter cannot read a newer Go than the one that built it.
 $(LINT):
-ifneq ($(shell command -v micromamba),)
-	micromamba create --quiet --yes --prefix $(LINT_DIR) --channel conda-forge golangci-lint=$(LINT_VERSION)
-else
 	GOFLAGS= GOBIN=$(@D) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(LINT_VERSION)
-endif
 
 ### Long runs
 
@@ -183,7 +175,7 @@ T       ?= 30s
 EVERYDAY_TIERS := smoke,integration,postgres,mysql,kafka,repair,stores,targets,control,simulation
 
 soak: ## The soak tier, then the end-to-end tests with 100 kills, millions of rows and long outages
-	TEST_TIERS=soak go test -race $(ONE_THREAD) -count=1 -timeout 90m ./...
+	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...
 	TEST_TIERS=$(EVERYDAY_TIERS),soak E2E_SOAK=1 E2E_REAL_INTERVALS=1 \
 		E2E_KILLS=100 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_ROUNDS=1000 \
 		E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 \
@@ -287,7 +279,7 @@ fuzz: ## Every fuzz target in turn, for T=30s each
 	done
 
 vulncheck: ## Known vulnerabilities in the Go code that the program and the library call
-	go run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/kafkasync ./consumer/...
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 ./cmd/kafkasync ./consumer/...
 
 bench: ## The benchmarks, with results in bench/out; SOURCE=mysql or mariadb, PEER=debezium or pgsync
 	go run ./bench -source $(SOURCE) -peer '$(PEER)'

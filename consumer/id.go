@@ -93,7 +93,7 @@ func decodeColumn(into reflect.Value, c column) error {
 
 func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 	s := unquotedText(raw)
-	if u, ok := into.Addr().Interface().(encoding.TextUnmarshaler); ok {
+	if u, ok := reflect.TypeAssert[encoding.TextUnmarshaler](into.Addr()); ok {
 		return u.UnmarshalText([]byte(s))
 	}
 

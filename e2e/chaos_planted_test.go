@@ -49,8 +49,7 @@ func TestChaos_DetectsPlantedBugs(t *testing.T) {
 			cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGTERM}
 			out, err := cmd.CombinedOutput()
 
-			var exit *exec.ExitError
-			if !errors.As(err, &exit) {
+			if _, ok := errors.AsType[*exec.ExitError](err); !ok {
 				t.Fatalf("got %v, want the run to fail:\n%s", err, out)
 			}
 

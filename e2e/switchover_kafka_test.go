@@ -101,7 +101,7 @@ func newKafkaLink(t *testing.T, batch int) link {
 		readers.Wait()
 		noError(t, out.Close())
 	})
-	handle := func(_ context.Context, msgs []kafkasync.Message) error { //nolint:unparam // a consumer.HandlerFunc
+	handle := func(_ context.Context, msgs []kafkasync.Message) error {
 		for _, m := range msgs {
 			if _, again := seen.LoadOrStore(m.Seq, true); !again {
 				read.Add(1)

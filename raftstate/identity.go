@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
@@ -134,7 +134,7 @@ func (s *storage) loadIdentity() error {
 	}
 
 	if s.cluster == "" { // a single node's directory from an older release has no cluster ID
-		return s.setClusterID(uuid.NewString())
+		return s.setClusterID(uuid.New().String())
 	}
 	return nil
 }

@@ -8,8 +8,8 @@ import (
 	"runtime/debug"
 	"sync"
 	"time"
+	"uuid"
 
-	"github.com/google/uuid"
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
@@ -151,7 +151,7 @@ func (s *storage) wasClusterFormed() (bool, error) {
 
 // bootstrap writes the initial configuration of a new cluster to an empty directory.
 func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raft.Configuration) error {
-	if err := s.setClusterID(uuid.NewString()); err != nil {
+	if err := s.setClusterID(uuid.New().String()); err != nil {
 		return err
 	}
 

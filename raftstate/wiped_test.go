@@ -37,7 +37,7 @@ func TestWipedNode_RejoinsAsNewMember(t *testing.T) {
 				c.awaitVoters("a", "b", "c")
 				after := slices.Sorted(maps.Keys(n.Incarnations()))
 				for i := range before {
-					if node := strings.Split(before[i], "#")[0]; (before[i] == after[i]) != (node != id) {
+					if node, _, _ := strings.Cut(before[i], "#"); (before[i] == after[i]) != (node != id) {
 						t.Errorf("got members %v after %v, want a new incarnation of %s and the others as before",
 							after, before, id)
 					}

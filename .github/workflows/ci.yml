@@ -34,6 +34,6 @@ jobs:
       - uses: actions/checkout@v7
         with: {persist-credentials: false}
       - uses: actions/setup-go@v6
-        with: {go-version: "1.26", check-latest: true}
+        with: {go-version: "1.27", check-latest: true}
       - run: make build && bin/kafkasync version
       - run: go test -short ./config ./consumer/consumertest ./internal/kafka/embedded ./internal/kafka/group ./internal/control/node

@@ -21,15 +21,19 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: ${{ inputs.minutes }}
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       # An init process reaps the children of killed servers, and Postgres needs more than Docker's 64 MB of shared memory.
       # The cluster and deployment tests create namespaces.
       options: --init --shm-size=1g ${{ contains(fromJSON('["clusters", "slow AREA=deploy"]'), inputs.arguments) && '--privileged' || '' }}
     steps:
       - uses: actions/checkout@v7
         with: {persist-credentials: false, fetch-depth: 0} # the upgrade test builds an earlier release from the history
-      - uses: mamba-org/setup-micromamba@v3 # for linters, and some versions of Postgres and MySQL
+      - uses: mamba-org/setup-micromamba@v3 # also for some versions of Postgres and MySQL
         with: {init-shell: none}
+      - name: Install Python and Node.js # the image's are too old
+        run: |
+          micromamba create --quiet --yes --prefix /opt/languages --channel conda-forge python=3.15 nodejs=26
+          echo /opt/languages/bin >> "$GITHUB_PATH"
       - uses: actions/cache@v6
         with:
           path: |

@@ -16,7 +16,7 @@ jobs:
   packages:
     runs-on: ubuntu-24.04
     # As in the Dockerfile: the program runs on no glibc that is older than the one it was linked with.
-    container: golang:1.26-bookworm
+    container: golang:1.27-bookworm
     steps:
       - uses: actions/checkout@v7
       - name: See that the manifests and the changelog name this release

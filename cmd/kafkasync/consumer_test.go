@@ -62,7 +62,7 @@ func TestConsumerCommand_ShowsLagAndResetsOffsets(t *testing.T) {
 	}
 
 	cancel()
-	<-ended
+	_ = <-ended
 	publish(t, broker, messages()[4:6])
 
 	got = runCommand(t.Context(), "consumer", "lag", "indexer", "-c", configFileWithBroker(t, broker))

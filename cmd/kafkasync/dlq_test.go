@@ -69,7 +69,7 @@ func TestDLQ_ListsDeadLettersAndResendsThem(t *testing.T) {
 		}
 	}
 	cancel()
-	<-ended
+	_ = <-ended
 
 	got := runCommand(t.Context(), "dlq", "list", "products-dead", "--brokers", broker)
 	lines := strings.Split(strings.TrimSpace(got.stdout), "\n")

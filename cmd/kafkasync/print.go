@@ -32,9 +32,8 @@ func usageErrorf(format string, args ...any) error {
 // printError prints an error. A failure to write is ignored, because there is nowhere else to
 // report it.
 func printError(stderr io.Writer, err error) {
-	var problems config.Problems
 	text := "kafkasync: " + formatError(err)
-	if errors.As(err, &problems) {
+	if problems, ok := errors.AsType[config.Problems](err); ok {
 		text = problems.Error() // each begins with the file's name
 	}
 	_, _ = io.WriteString(stderr, strings.TrimRight(text, "\n")+"\n")

@@ -36,7 +36,7 @@ func TestAdminCommand_ServerReconstructsTheCommandLineTheUserEntered(t *testing.
 
 	served := make(chan error)
 	go func() { served <- server.Serve(t.Context(), ln) }()
-	t.Cleanup(func() { <-served })
+	t.Cleanup(func() { _ = <-served })
 	path := configFile(t, "http: {listen: '"+ln.Addr().String()+"', token: s3cret}")
 
 	for _, typed := range []string{

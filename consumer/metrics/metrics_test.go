@@ -70,7 +70,7 @@ func TestCollector_ReportsProgressAndFailures(t *testing.T) {
 	}()
 	defer func() {
 		cancel()
-		<-ended
+		_ = <-ended
 	}()
 
 	registry := prometheus.NewPedanticRegistry()

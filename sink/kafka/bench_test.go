@@ -127,7 +127,7 @@ func BenchmarkRecordOverhead(b *testing.B) {
 		}
 
 		cancel()
-		<-done // nil, or the context's error
+		_ = <-done // nil, or the context's error
 	}
 }
 

@@ -97,7 +97,7 @@ func TestMetadata_BacksOffDuringOutageAndRecovers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for len(notified) > 0 { // a busy machine may have caused a notification already
-		<-notified
+		_ = <-notified
 	}
 
 	broker.close()
@@ -225,5 +225,5 @@ func TestAuthentication_ExpiredPasswordIsNotReportedAsOutage(t *testing.T) {
 	})
 
 	cancel()
-	<-done
+	_ = <-done
 }

@@ -30,10 +30,12 @@ type fakeDatabase struct {
 }
 
 func (d *fakeDatabase) IsPrimaryFor(context.Context, source.Position) (bool, error) { return true, nil }
-func (d *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error)    { return d, nil }
-func (d *fakeDatabase) Renew(context.Context) error                                 { return nil }
-func (d *fakeDatabase) KeyKinds() []source.Kind                                     { return []source.Kind{source.Int} }
-func (d *fakeDatabase) MainTableFilter() MainTableFilter                            { return MainTableFilter{} }
+
+func (d *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error) { return d, nil }
+func (d *fakeDatabase) Renew(context.Context) error                              { return nil }
+func (d *fakeDatabase) KeyKinds() []source.Kind                                  { return []source.Kind{source.Int} }
+
+func (d *fakeDatabase) MainTableFilter() MainTableFilter { return MainTableFilter{} }
 
 func (*fakeDatabase) Lend(source.Query) (Statement, error) { return nil, ErrOutdated }
 

@@ -55,7 +55,7 @@ func TestMonitor_KeepsMeasuringLagWhileQueryForTableNamesIsBlocked(t *testing.T)
 	}
 
 	db.run(t, "KILL QUERY "+running("CREATE TABLE made")[0][0])
-	<-made
+	_ = <-made
 }
 
 // MySQL lists a new table a moment before the GTID of its CREATE TABLE is in gtid_executed. No

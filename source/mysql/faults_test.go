@@ -402,8 +402,7 @@ func TestConnect_ReportsUnsupportedAuthPlugin(t *testing.T) {
 	wantFault(t, err, kafkasync.Wait,
 		"authenticate with dialog", "ALTER USER '"+user+"'@'%' IDENTIFIED VIA mysql_native_password")
 
-	var fault *kafkasync.Fault
-	if errors.As(err, &fault) {
+	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		statement, _, _ := strings.Cut(fault.Fix, ";")
 		db.run(t, strings.Replace(statement, "...", "secret", 1))
 	}

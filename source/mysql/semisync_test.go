@@ -115,7 +115,7 @@ func TestSemiSync_PositionNeverPassesLastCommittedTransaction(t *testing.T) {
 		if err := <-commit; err == nil {
 			t.Fatal("got no error from a commit that no replica has, want one")
 		}
-		<-flushed
+		_ = <-flushed
 		_ = p.readUntilError(t)
 
 		if err := replica.Promote(ctx); err != nil {

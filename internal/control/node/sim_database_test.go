@@ -73,10 +73,14 @@ func newSimDatabase() *simDatabase {
 
 func (*simDatabase) Tables() []string { return []string{"public.items", "public.order_lines"} }
 
-func (*simDatabase) CheckReachable(context.Context) error                                 { return nil }
-func (*simDatabase) CaptureProblems() map[string]error                                    { return nil }
-func (*simDatabase) RetainedBytes() int64                                                 { return 0 }
+func (*simDatabase) CheckReachable(context.Context) error { return nil }
+
+func (*simDatabase) CaptureProblems() map[string]error { return nil }
+
+func (*simDatabase) RetainedBytes() int64 { return 0 }
+
 func (*simDatabase) UnpublishTablesWithFailingDML(context.Context, source.Position) error { return nil }
+
 func (*simDatabase) RequireOwnSlot(context.Context, source.Position, source.PipelineState) error {
 	return nil
 }

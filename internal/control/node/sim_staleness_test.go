@@ -403,7 +403,7 @@ func TestStaleness_IncludesStoreWhoseTargetTheQueryReads(t *testing.T) {
 		s.await(time.Minute, "two stores in sync", saysInSync)
 
 		// The upstream store's writes reach the database.
-		lines.writeFault.Store(new(func(docs int) (int, error) { //nolint:unparam // the hook's signature
+		lines.writeFault.Store(new(func(docs int) (int, error) {
 			s.db.Commit(sourcetest.Tx{{
 				Kind: sourcetest.Update, Row: sourcetest.OrderLineRow(1, 1, "written upstream"),
 			}})

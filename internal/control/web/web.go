@@ -171,7 +171,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) error {
 	if err != nil {
 		err = srv.Close() // aborts the slower requests, which is not an error
 	}
-	<-served // http.ErrServerClosed
+	_ = <-served // http.ErrServerClosed
 	if err != nil {
 		return fmt.Errorf("shutting HTTP down: %w", err)
 	}

@@ -113,7 +113,7 @@ func (f *trackerFixture) start() {
 	ctx, cancel := context.WithCancel(f.t.Context())
 	f.stop = func() {
 		cancel()
-		<-f.ended
+		_ = <-f.ended
 	}
 
 	if err := f.SelectTablesToCapture(ctx, f); err != nil {

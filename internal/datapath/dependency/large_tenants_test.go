@@ -55,7 +55,7 @@ func (f *largeTenantFixture) start() {
 	ended := make(chan error, 1)
 	f.stop = func() {
 		cancel()
-		<-ended
+		_ = <-ended
 	}
 
 	if err := f.SelectTablesToCapture(ctx, f); err != nil {

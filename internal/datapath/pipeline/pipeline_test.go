@@ -154,7 +154,7 @@ func TestRun_FinalCheckpointOutlastsStall(t *testing.T) {
 		r.end(errDone)
 		synctest.Wait()
 		h.release <- nil
-		<-r.ended
+		_ = <-r.ended
 
 		if got, want := r.position(), r.db.EndPosition(); got != want {
 			t.Errorf("got %q committed, want %q", got, want)
@@ -216,7 +216,7 @@ func TestRun_EmptyBatchDoesNotMoveCheckpointPastUnacknowledgedBatch(t *testing.T
 		}
 
 		r.end(errDone)
-		<-r.ended
+		_ = <-r.ended
 	})
 }
 
@@ -408,7 +408,7 @@ func TestSequenceNumbers_StartAbovePreviousLeaderDespiteSlowerClock(t *testing.T
 		r.db.Commit(sourcetest.Tx{{Kind: sourcetest.BulkInsert, Row: sourcetest.ItemRow(1, "many"), Count: 3}})
 		synctest.Wait()
 		r.end(errDone)
-		<-r.ended
+		_ = <-r.ended
 
 		if !slices.Equal(got, []int64{floor, floor + 1, floor + 2}) {
 			t.Errorf("got seq %d, want three from %d on", got, floor)

@@ -21,6 +21,7 @@ import (
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	"github.com/aws/aws-sdk-go-v2/config"
 	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials/processcreds"
 	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
 	rds "github.com/aws/aws-sdk-go-v2/feature/rds/auth"
 
@@ -29,8 +30,8 @@ import (
 
 const (
 	// renewBefore is how long before their expiry temporary credentials are renewed. With the SDK's
-	// default of 0 for a role, a request signed at the last moment would arrive with expired
-	// credentials.
+	// default of 0 for a credential_process, a request signed at the last moment would arrive with
+	// expired credentials.
 	renewBefore = 5 * time.Minute
 	// tokenLifetime is how long a token for MSK is valid, as in the signers that AWS publishes.
 	tokenLifetime = 15 * time.Minute
@@ -82,12 +83,19 @@ func (s *Signer) KafkaToken(ctx context.Context) (token string, expires time.Tim
 	}
 
 	expires = now.Add(tokenLifetime)
-	// The token expires no later than its credentials. The SDK's cache has subtracted renewBefore
-	// from the credentials' expiry time, so add renewBefore back.
-	if end := current.Expires.Add(renewBefore); current.CanExpire && end.Before(expires) {
+	if end := expiryOf(current); current.CanExpire && end.Before(expires) {
 		expires = end
 	}
 	return base64.RawURLEncoding.EncodeToString([]byte(signed + "&User-Agent=kafkasync")), expires, nil
+}
+
+// expiryOf returns when AWS stops accepting the credentials. The SDK's cache subtracts renewBefore
+// from the expiry of a credential_process, and leaves that of any other provider as it is.
+func expiryOf(c aws.Credentials) time.Time {
+	if c.Source == processcreds.ProviderName {
+		return c.Expires.Add(renewBefore)
+	}
+	return c.Expires
 }
 
 // DatabaseToken returns the password with which user logs in to the RDS endpoint at address,

@@ -74,6 +74,23 @@ func TestKafkaToken_ExpiresNoLaterThanCredentials(t *testing.T) {
 	}
 }
 
+func TestKafkaToken_ExpiresWithCredentialsOfProcess(t *testing.T) {
+	newAccount(t, time.Hour)
+	want := time.Now().Add(10 * time.Minute).Truncate(time.Second)
+	output := `{"Version": 1, "AccessKeyId": "id", "SecretAccessKey": "secret", "Expiration": "` +
+		want.Format(time.RFC3339) + `"}`
+
+	file := filepath.Join(t.TempDir(), "config")
+	if err := os.WriteFile(file, []byte("[default]\ncredential_process = echo '"+output+"'\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	t.Setenv("AWS_CONFIG_FILE", file)
+
+	if _, got, err := awsiam.New(devaws.Region).KafkaToken(t.Context()); err != nil || !got.Equal(want) {
+		t.Errorf("got the expiry %s and the error %v, want %s", got, err, want)
+	}
+}
+
 func TestSignOpenSearchRequest_SignsURLAndBody(t *testing.T) {
 	a := newAccount(t, time.Hour)
 	s := awsiam.New(devaws.Region)

@@ -138,18 +138,18 @@ func parseFilePosition(text string) (o FilePosition, err error) {
 	}
 
 	// Split at the last colon, because the file name may also contain colons.
-	colon := strings.LastIndexByte(rest, ':')
-	if colon < 0 {
+	file, offset, ok := strings.CutLast(rest, ":")
+	if !ok {
 		return FilePosition{}, fmt.Errorf("%q is not a binlog file position: expected <server UUID>:<file>:<offset>", text)
 	}
-	o.File = rest[:colon]
+	o.File = file
 	if _, _, err := SplitFileName(o.File); err != nil {
 		return FilePosition{}, err
 	}
 
-	at, err := strconv.ParseUint(rest[colon+1:], 10, 32)
+	at, err := strconv.ParseUint(offset, 10, 32)
 	if err != nil || at < FirstOffset {
-		return FilePosition{}, fmt.Errorf("%q is not an offset in a binlog file: expected %d to 4294967295", rest[colon+1:], FirstOffset)
+		return FilePosition{}, fmt.Errorf("%q is not an offset in a binlog file: expected %d to 4294967295", offset, FirstOffset)
 	}
 
 	o.Offset = uint32(at)

@@ -145,15 +145,15 @@ func parseURL(text string) (*address, error) {
 	}
 
 	var to address
-	at := strings.LastIndexByte(authority, '@')
-	if at < 0 {
+	user, hosts, ok := strings.CutLast(authority, "@")
+	if !ok {
 		return nil, errors.New("the URL names no user")
 	}
-	if err := to.parseUser(authority[:at]); err != nil {
+	if err := to.parseUser(user); err != nil {
 		return nil, err
 	}
 
-	for host := range strings.SplitSeq(authority[at+1:], ",") {
+	for host := range strings.SplitSeq(hosts, ",") {
 		h, err := parseHost(host)
 		if err != nil {
 			return nil, err

@@ -16,6 +16,7 @@ type observingSelector struct{ primaryKeySelector }
 func (observingSelector) WantedColumns(string, []string, []string) ([]string, error) {
 	return []string{"name"}, nil
 }
+
 func (observingSelector) Key(string, []string) []string                           { return []string{"name"} }
 func (observingSelector) ColumnsReadByStores(_ string, columns []string) []string { return columns }
 

@@ -177,12 +177,11 @@ func (s *documentStatement) classifyRunError(err error) error {
 // classifyError reports err as a fault in the user's query, unless the server or the connection
 // caused it.
 func (s *documentStatement) classifyError(err error) error {
-	var refused *pgconn.PgError
 	if errors.As(err, new(*source.QueryError)) {
 		return err
 	}
 
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*pgconn.PgError](err); ok {
 		const unsupported, writes, noSchema = "0A000", "25006", "3F000"
 		switch code := refused.Code; {
 		case code == lockNotAvailable:

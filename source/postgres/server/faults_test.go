@@ -144,8 +144,7 @@ func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 				t.Error("got a stop without a risk, want one")
 			}
 
-			var pg *pgconn.PgError
-			if !errors.As(err, &pg) {
+			if _, ok := errors.AsType[*pgconn.PgError](err); !ok {
 				t.Error("got a chain without the server's error, want it wrapped")
 			}
 		})
