@@ -85,9 +85,10 @@ func login(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	return c, nil
 }
 
-// reloadCertificates returns a copy of conn with the current contents of the URL's TLS files,
-// because certificates are renewed at run time. If a file cannot be read, for example during a
-// renewal, the copy keeps the files loaded at startup and reloadErr says why.
+// reloadCertificates returns a copy of conn that trusts the current contents of the URL's CA file,
+// because certificates are renewed at run time. If a TLS file cannot be read, for example during a
+// renewal, the copy trusts the CAs loaded at startup and reloadErr says why. pgx itself reloads the
+// client certificate.
 func reloadCertificates(conn *pgx.ConnConfig) (current *pgx.ConnConfig, reloadErr error) {
 	current = conn.Copy()
 	now, err := pgx.ParseConfig(conn.ConnString())
@@ -101,15 +102,20 @@ func reloadCertificates(conn *pgx.ConnConfig) (current *pgx.ConnConfig, reloadEr
 		byHost[f.Host] = cmp.Or(f.TLSConfig, byHost[f.Host])
 	}
 
-	if current.TLSConfig != nil {
-		current.TLSConfig = cmp.Or(byHost[current.Host], current.TLSConfig)
-	}
+	copyTrust(current.TLSConfig, byHost[current.Host])
 	for _, f := range current.Fallbacks {
-		if f.TLSConfig != nil {
-			f.TLSConfig = cmp.Or(byHost[f.Host], f.TLSConfig)
-		}
+		copyTrust(f.TLSConfig, byHost[f.Host])
 	}
 	return current, nil
+}
+
+// copyTrust copies the settings that verify the server. The config cannot be replaced as a whole,
+// because pgx finds the client certificate by the config's address.
+func copyTrust(to, from *tls.Config) {
+	if to != nil && from != nil {
+		to.RootCAs = from.RootCAs
+		to.VerifyPeerCertificate = from.VerifyPeerCertificate
+	}
 }
 
 // withCertificateReloadError adds the error of reloadCertificates, if any, to a connection error.
@@ -120,7 +126,7 @@ func withCertificateReloadError(err, reloadErr error) error {
 	if fault == nil {
 		return err
 	}
-	return fmt.Errorf("%s; connecting with the TLS files loaded at startup also failed: %w", fault.What, err)
+	return fmt.Errorf("%s; connecting with the CAs loaded at startup also failed: %w", fault.What, err)
 }
 
 // connectWalsender opens a replication connection. The caller ends it with Close.
@@ -159,14 +165,14 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config) (*pgconn.PgConn,
 	return c, nil
 }
 
-// retryOnConnReset calls open, and retries if the server resets a connection that uses a client
-// certificate. In TLS 1.3 the client finishes the handshake before the server has verified the
-// certificate. If the server rejects it while we are writing, the reset arrives before the TLS
-// alert that gives the reason.
+// retryOnConnReset calls open, and retries if the server resets a connection that uses TLS. In TLS
+// 1.3 the client finishes the handshake before the server has verified the client certificate. If
+// the server rejects it while we are writing, the reset arrives before the TLS alert that gives the
+// reason.
 func retryOnConnReset[C any](conn *pgconn.Config, open func() (C, error)) (c C, err error) {
 	for range 5 {
 		c, err = open()
-		if conn.TLSConfig == nil || len(conn.TLSConfig.Certificates) == 0 || !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
+		if conn.TLSConfig == nil || !errors.Is(err, syscall.ECONNRESET) && !errors.Is(err, syscall.EPIPE) {
 			break
 		}
 	}
