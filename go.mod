@@ -1,6 +1,6 @@
 module github.com/kafkasync/kafkasync
 
-go 1.27.0
+go 1.27.5
 
 require (
 	github.com/aws/aws-sdk-go-v2 v1.52.1
@@ -9,11 +9,11 @@ require (
 	github.com/aws/aws-sdk-go-v2/feature/rds/auth v1.7.27
 	github.com/cespare/xxhash/v2 v2.3.0
 	github.com/clipperhouse/uax29/v2 v2.7.1
-	github.com/confluentinc/confluent-kafka-go/v2 v2.16.1
+	github.com/confluentinc/confluent-kafka-go/v2 v2.15.1 // 2.16 hardly backs off in an outage: confluentinc/librdkafka#5665
 	github.com/go-mysql-org/go-mysql v1.17.1
 	github.com/goccy/go-yaml v1.19.2
 	github.com/hashicorp/go-hclog v1.6.3
-	github.com/hashicorp/raft v1.7.3
+	github.com/hashicorp/raft v1.7.3 // 1.8 does not build with raft-boltdb 2.3
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/jackc/pglogrepl v0.0.0-20251213150135-2e8d0df862c1
 	github.com/jackc/pgx/v5 v5.14.1

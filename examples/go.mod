@@ -1,10 +1,10 @@
 module github.com/kafkasync/kafkasync/examples
 
-go 1.27.0
+go 1.27.5
 
 require (
 	github.com/blevesearch/bleve/v2 v2.6.4
-	github.com/confluentinc/confluent-kafka-go/v2 v2.16.1
+	github.com/confluentinc/confluent-kafka-go/v2 v2.15.1
 	github.com/jackc/pgx/v5 v5.14.1
 	github.com/jhump/protoreflect v1.19.0
 	github.com/kafkasync/kafkasync v0.0.0
@@ -44,7 +44,6 @@ require (
 	github.com/blevesearch/zapx/v17 v17.2.5 // indirect
 	github.com/buger/jsonparser v1.1.2 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
-	github.com/cockroachdb/apd/v3 v3.2.3 // indirect
 	github.com/confluentinc/confluent-avro-go/v2 v2.32.0 // indirect
 	github.com/coreos/go-semver v0.3.1 // indirect
 	github.com/go-mysql-org/go-mysql v1.17.1 // indirect

@@ -1,6 +1,6 @@
 module github.com/kafkasync/kafkasync/deploy/package
 
-go 1.27.0
+go 1.27.5
 
 tool github.com/goreleaser/nfpm/v2/cmd/nfpm
 
