@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/prometheus/procfs"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
@@ -153,8 +154,11 @@ func (p *project) run(t *testing.T, line ...string) []byte {
 
 	began := time.Now()
 	err = cmd.Run()
-	if cmd.Process != nil && cmd.Cancel() == nil {
-		t.Errorf("%s: got a process that outlives the command, want none", line)
+	if cmd.Process != nil {
+		if runsInGroup(t, "kafkasync", cmd.Process.Pid) {
+			t.Errorf("%s: got a kafkasync that outlives the command, want none", line)
+		}
+		_ = cmd.Cancel() // Python's fork server exits only after its parent
 	}
 
 	output := readFile(t, log.Name())
@@ -163,6 +167,20 @@ func (p *project) run(t *testing.T, line ...string) []byte {
 		t.Fatalf("%s: %v", line, err)
 	}
 	return output
+}
+
+// runsInGroup reports whether a process group has a process of a program.
+func runsInGroup(t *testing.T, program string, group int) bool {
+	t.Helper()
+	all, err := procfs.AllProcs()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	return slices.ContainsFunc(all, func(p procfs.Proc) bool {
+		stat, err := p.Stat() // fails if the process has ended meanwhile
+		return err == nil && stat.PGRP == group && stat.Comm == program
+	})
 }
 
 // assertTestsPass runs the project's tests, which must print summary and leave no replication slot.
