@@ -71,8 +71,8 @@ func (c *cache) invalidate(ctx context.Context, ids []int64) error {
 // therefore stays until its next change, or until its TTL expires.
 func (c *cache) invalidateAll(ctx context.Context) error {
 	all := c.redis.Scan(ctx, 0, "product:*", 1000).Iterator()
-	for all.Next(ctx) {
-		if err := c.redis.Unlink(ctx, all.Val()).Err(); err != nil {
+	for key := range all.Vals(ctx) {
+		if err := c.redis.Unlink(ctx, key).Err(); err != nil {
 			return err
 		}
 	}

@@ -16,13 +16,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bufbuild/protocompile"
 	"github.com/confluentinc/confluent-kafka-go/v2/schemaregistry"
 	"github.com/confluentinc/confluent-kafka-go/v2/schemaregistry/serde"
 	"github.com/confluentinc/confluent-kafka-go/v2/schemaregistry/serde/avrov3"
 	"github.com/confluentinc/confluent-kafka-go/v2/schemaregistry/serde/jsonschema"
 	"github.com/confluentinc/confluent-kafka-go/v2/schemaregistry/serde/protobuf"
 	"github.com/jackc/pgx/v5"
-	"github.com/jhump/protoreflect/desc/protoparse"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/dynamicpb"
 
@@ -209,11 +209,14 @@ func deserialize(t *testing.T, registry, topic, format string, value []byte) map
 
 		latest, err := client.GetLatestSchemaMetadata(topic + "-value")
 		must(t, err)
-		sources := protoparse.FileContentsFromMap(map[string]string{"row.proto": latest.Schema})
-		files, err := protoparse.Parser{Accessor: sources}.ParseFiles("row.proto")
+		sources := protocompile.SourceAccessorFromMap(map[string]string{"row.proto": latest.Schema})
+		compiler := protocompile.Compiler{
+			Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{Accessor: sources}),
+		}
+		files, err := compiler.Compile(t.Context(), "row.proto")
 		must(t, err)
 
-		message := dynamicpb.NewMessage(files[0].UnwrapFile().Messages().Get(0))
+		message := dynamicpb.NewMessage(files[0].Messages().Get(0))
 		must(t, d.DeserializeInto(topic, value, message))
 		message.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 			row[string(f.Name())] = v.Interface()
