@@ -1,4 +1,4 @@
-# The style rules that can be checked automatically. golangci-lint v2.12.2 (see Makefile).
+# The style rules that can be checked automatically. The Makefile pins golangci-lint's version.
 # The list is explicit: a new release of the linter must not change what passes.
 version: "2"
 

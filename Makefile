@@ -90,7 +90,13 @@ slow-%: SHUFFLE := on
 
 # The linter, the tests and the binaries that tests build share these flags, so each package is
 # compiled once. Without inlining and debug information, that takes half as long.
-TEST_GOFLAGS := $(shell go env GOFLAGS) $(RACE) '-gcflags=all=-l -dwarf=false'
+#
+# The race detector instruments every call, and checks every conversion of an unsafe pointer. Tests
+# run a fifth faster if other modules and the standard library, which stay cached, are inlined and
+# spared that check.
+NOT_INLINED  := $(if $(RACE),github.com/kafkasync/kafkasync/...,all)
+TEST_GOFLAGS := $(shell go env GOFLAGS) $(RACE) \
+	'-gcflags=all=-d=checkptr=0 -dwarf=false' '-gcflags=$(NOT_INLINED)=-l -dwarf=false'
 compile test-servers test slow-% lint fmt: export GOFLAGS := $(TEST_GOFLAGS)
 
 # By default a program built with -race sleeps for a second before it exits, and the tests run

@@ -90,37 +90,43 @@ func sum(counts []int) (total int) {
 
 func TestRun_LetsManyBusyPartitionsTakeTurns(t *testing.T) {
 	tier.Set(t, tier.Integration)
+	requireEvenTurns(t, 1)
+}
 
-	for _, nodes := range []int{1, 3} {
-		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-			simulate(t, func(t *testing.T, w *simulation) {
-				load := busyTables{tables: 100, perSecond: 1500, nodes: nodes, delay: 5 * time.Minute}
+func TestRun_LetsManyBusyPartitionsTakeTurnsOnThreeNodes(t *testing.T) {
+	tier.Set(t, tier.Kafka)
+	requireEvenTurns(t, 3)
+}
 
-				a := load.run(w, func(r *running) { requireNothingOverdue(t, r) })
+// requireEvenTurns checks that turns halve the writes for 100 busy tables, and spread them evenly.
+func requireEvenTurns(t *testing.T, nodes int) {
+	t.Helper()
+	simulate(t, func(t *testing.T, w *simulation) {
+		load := busyTables{tables: 100, perSecond: 1500, nodes: nodes, delay: 5 * time.Minute}
 
-				a.assertCorrect(t)
-				for _, p := range a.promises {
-					if late := p.delayMessages[0].Real.Sub(p.due()); late > load.delay/100 {
-						t.Fatalf("got a delay message %s late, want at most 1%% of the delay", late)
-					}
-				}
+		a := load.run(w, func(r *running) { requireNothingOverdue(t, r) })
 
-				got := writesByTick(a, func(p *expectation) time.Time { return p.delayMessages[0].Real })
-				withoutTurns := writesByTick(a, func(p *expectation) time.Time { return p.due().Truncate(sendTick) })
-				t.Logf("%d writes, and %d without turns; by tick: %v", sum(got), sum(withoutTurns), got)
-				if 2*sum(got) > sum(withoutTurns) {
-					t.Errorf("got %d writes, want at most half of the %d that each tick would make",
-						sum(got), sum(withoutTurns))
-				}
+		a.assertCorrect(t)
+		for _, p := range a.promises {
+			if late := p.delayMessages[0].Real.Sub(p.due()); late > load.delay/100 {
+				t.Fatalf("got a delay message %s late, want at most 1%% of the delay", late)
+			}
+		}
 
-				const ramp = int(2 * maxTurn / sendTick)
-				steady := got[ramp : len(got)-ramp]
-				if mean := sum(steady) / len(steady); 2*slices.Max(steady) > 3*mean || 2*slices.Min(steady) < mean {
-					t.Errorf("got %v writes by tick, want each within half of their mean, %d", steady, mean)
-				}
-			})
-		})
-	}
+		got := writesByTick(a, func(p *expectation) time.Time { return p.delayMessages[0].Real })
+		withoutTurns := writesByTick(a, func(p *expectation) time.Time { return p.due().Truncate(sendTick) })
+		t.Logf("%d writes, and %d without turns; by tick: %v", sum(got), sum(withoutTurns), got)
+		if 2*sum(got) > sum(withoutTurns) {
+			t.Errorf("got %d writes, want at most half of the %d that each tick would make",
+				sum(got), sum(withoutTurns))
+		}
+
+		const ramp = int(2 * maxTurn / sendTick)
+		steady := got[ramp : len(got)-ramp]
+		if mean := sum(steady) / len(steady); 2*slices.Max(steady) > 3*mean || 2*slices.Min(steady) < mean {
+			t.Errorf("got %v writes by tick, want each within half of their mean, %d", steady, mean)
+		}
+	})
 }
 
 // requireNothingOverdue checks the figures behind the status and the alert for late messages.
