@@ -3,10 +3,12 @@ package e2e_test
 import (
 	"fmt"
 	"net/http"
+	"os"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
@@ -69,5 +71,69 @@ func TestStore_SearchesMatchQueryUnderRandomValuesAndMassDeletes(t *testing.T) {
 			"INSERT INTO listings SELECT id + 1000, id FROM products ON CONFLICT DO NOTHING")
 		awaitSearches("undoing " + sql)
 		s.awaitFollowing(t)
+	}
+}
+
+func TestStore_SearchesFindRowsWithInfiniteAndZeroDates(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	t.Parallel()
+
+	const (
+		infinite = `
+			CREATE TABLE offers (id BIGINT PRIMARY KEY, day DATE, wall TIMESTAMP, instant TIMESTAMPTZ);
+			INSERT INTO offers VALUES (1, '2026-11-21', '2026-11-21', '2026-11-21'),
+				(2, 'infinity', 'infinity', 'infinity'), (3, '-infinity', '-infinity', '-infinity')`
+		zero = `
+			SET sql_mode = '';
+			CREATE TABLE offers (id BIGINT PRIMARY KEY, day DATE, wall DATETIME(3), instant TIMESTAMP NULL);
+			INSERT INTO offers VALUES (1, '2026-11-21', '2026-11-21', '2026-11-21'),
+				(2, '2037-01-01', '2037-01-01', '2037-01-01'), (3, 0, 0, 0)`
+	)
+
+	for name, c := range map[string]struct {
+		start  func(*testing.T) *sourceDB
+		schema string
+		past   int // the rows with a date before 2030
+	}{
+		"postgres": {newPostgresDB, infinite, 2},
+		"mysql":    {func(t *testing.T) *sourceDB { return newMySQLDBOn(t, devtest.MySQL(t)) }, zero, 1},
+		"mariadb":  {func(t *testing.T) *sourceDB { return newMySQLDBOn(t, devtest.MariaDB(t)) }, zero, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := c.start(t)
+			db.exec(c.schema)
+
+			topic := devtest.Topic(t)
+			search := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)}
+			rules := fmt.Sprintf("- {match: %s.offers, topic: %s}", db.schema, topic)
+			s := newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), 1), withBackfill(db.pipeline(rules)))
+
+			text, err := os.ReadFile(s.file)
+			must(t, err)
+			s.write(t, string(text)+fmt.Sprintf("stores:\n- {name: search, table: %s.offers, opensearch: {url: %q, index: %s}}\n",
+				db.schema, search.url, search.alias))
+
+			s.start(t)
+			s.awaitFollowing(t)
+			search.mustRequest(t, http.MethodPost, "/_refresh", "")
+
+			wantCount := func(query string, want int) {
+				t.Helper()
+				got := search.mustRequest(t, http.MethodPost, "/_count", `{"query": `+query+`}`)
+				if !strings.Contains(got, fmt.Sprintf(`"count":%d,`, want)) {
+					t.Errorf("%s: got %s, want %d documents", query, got, want)
+				}
+			}
+			wantCount(`{"match_all": {}}`, 3)
+			for _, field := range []string{"day", "wall", "instant"} {
+				wantCount(`{"range": {"`+field+`": {"gte": "2030-01-01"}}}`, 1)
+				wantCount(`{"range": {"`+field+`": {"lt": "2030-01-01"}}}`, c.past)
+			}
+
+			if out, stderr, code := s.command(t, "store", "verify", "search"); code != 0 {
+				t.Errorf("got exit status %d and\n%s%s\nwant a verification without differences", code, out, stderr)
+			}
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package source
 
 import (
+	"bytes"
 	"context"
 	"slices"
 	"strings"
@@ -17,6 +18,7 @@ const (
 	Plain   JSONFormat = iota // as docs/reference/messages.md describes for the value's kind
 	Decimal                   // digits, which become a number; NaN and the infinities become null
 	JSON                      // valid JSON already
+	Date                      // a date or timestamp; like Plain, but see route.Encoding.FiniteDates
 )
 
 // Field is a named value of a document.
@@ -26,6 +28,11 @@ type Field struct {
 	As    JSONFormat
 	// Tenant is set for the field with the tenant's name, which is the first.
 	Tenant bool
+}
+
+// IsZeroDate reports whether the field holds the value that stands for no date in MySQL.
+func (f *Field) IsZeroDate() bool {
+	return f.As == Date && bytes.HasPrefix(f.Value.Bytes, []byte("0000-00-00"))
 }
 
 // ResultColumn is a column of a query's result.

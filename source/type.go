@@ -28,6 +28,11 @@ const (
 	TypeTimestamp      // in UTC
 )
 
+// HasDate reports whether t is a date or a timestamp.
+func (t BaseType) HasDate() bool {
+	return t == TypeDate || t == TypeLocalTimestamp || t == TypeTimestamp
+}
+
 // DecimalType returns the type of a decimal with the given precision and scale. Postgres also
 // allows a numeric without a precision, or with a scale that is negative or exceeds the precision.
 // No schema can describe those, so they are text.

@@ -193,7 +193,7 @@ func loadSampleDocuments(ctx context.Context, one *worker.Store, keys []string) 
 			fields, why = route.DocumentFields(fields, one.Document)
 		}
 		if why == nil {
-			bodies[i], why = route.AppendDocument(nil, fields, one.Encoding, one.Definition.Booleans)
+			bodies[i], why = route.AppendDocument(nil, fields, one.DocumentEncoding(), one.Definition.Booleans)
 		}
 		rejected[i] = why
 		return nil

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/store/embedding"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -162,6 +163,13 @@ func (s *Store) documentLoaderFor(q source.Query) source.Documents {
 func (s *Store) withEncodingForTarget(q source.Query) source.Query {
 	q.Exact = targets.Named(s.Store.Target.Kind).Exact
 	return q
+}
+
+// DocumentEncoding returns the pipeline's encoding, adapted to the store's target.
+func (s *Store) DocumentEncoding() route.Encoding {
+	enc := s.Encoding
+	enc.FiniteDates = targets.Named(s.Store.Target.Kind).FiniteDates
+	return enc
 }
 
 // topic returns the topic of the store's table.

@@ -35,7 +35,7 @@ func Preview(ctx context.Context, cfg *config.Config, name, id string) (record.E
 			Definition: one.Definition,
 			Documents:  one.documentLoaderFor,
 			Columns:    one.Loader.ResultColumns,
-			Encoding:   one.Encoding,
+			Encoding:   one.DocumentEncoding(),
 		}
 		return store.New(settings).Preview(ctx, id)
 	}

@@ -138,7 +138,7 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 		Token:           cfg.Kafka.Token,
 		Client:          r.Parts.Kafka,
 		Documents:       one.documentLoaderFor,
-		Encoding:        one.Encoding,
+		Encoding:        one.DocumentEncoding(),
 		Target:          one.Target,
 		CheckQuery:      one.checkQuery,
 		Logger:          r.log.With("store", one.Name),

@@ -94,6 +94,10 @@ func appendDocumentField(dst []byte, f *source.Field, enc Encoding) (out []byte,
 			}
 		}
 		return out, ""
+	case f.As == source.Date && enc.FiniteDates:
+		if standIn := finiteDate(f); standIn != "" {
+			return append(dst, standIn...), ""
+		}
 	case f.As == source.Decimal, f.Value.Kind == source.Float:
 		if !isNumber(text) { // NaN, Infinity
 			return append(dst, "null"...), ""
@@ -101,4 +105,17 @@ func appendDocumentField(dst []byte, f *source.Field, enc Encoding) (out []byte,
 		return append(dst, text...), ""
 	}
 	return appendJSON(dst, &f.Value, enc)
+}
+
+// finiteDate returns the JSON that replaces a date under Encoding.FiniteDates, or "" to keep it.
+func finiteDate(f *source.Field) string {
+	switch {
+	case f.IsZeroDate():
+		return "null"
+	case string(f.Value.Bytes) == "infinity":
+		return `"9999-12-31T23:59:59.999Z"`
+	case string(f.Value.Bytes) == "-infinity":
+		return `"0001-01-01T00:00:00Z"`
+	}
+	return ""
 }

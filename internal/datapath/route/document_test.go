@@ -42,6 +42,33 @@ func TestAppendDocument_WritesOneLineOfJSON(t *testing.T) {
 	}
 }
 
+func TestAppendDocument_ReplacesOnlyDatesThatMeanNoneOrInfinity(t *testing.T) {
+	for _, c := range []struct {
+		as     source.JSONFormat
+		finite bool
+		text   string
+		want   string
+	}{
+		{source.Date, true, "infinity", `"9999-12-31T23:59:59.999Z"`},
+		{source.Date, true, "-infinity", `"0001-01-01T00:00:00Z"`},
+		{source.Date, true, "0000-00-00", `null`},
+		{source.Date, true, "0000-00-00 00:00:00.000", `null`},
+		{source.Date, true, "2026-11-21", `"2026-11-21"`},
+		{source.Date, true, "2026-11-00", `"2026-11-00"`},
+		{source.Date, false, "infinity", `"infinity"`},
+		{source.Date, false, "0000-00-00", `"0000-00-00"`},
+		{source.Plain, true, "infinity", `"infinity"`},
+		{source.Plain, true, "0000-00-00", `"0000-00-00"`},
+	} {
+		fields := []source.Field{{Name: "v", As: c.as, Value: source.Value{Kind: source.Text, Bytes: []byte(c.text)}}}
+
+		got, err := route.AppendDocument(nil, fields, route.Encoding{FiniteDates: c.finite}, nil)
+		if want := `{"v":` + c.want + `}`; err != nil || string(got) != want {
+			t.Errorf("%+v: got %s and %v, want %s", c, got, err, want)
+		}
+	}
+}
+
 func TestParseKey_InvertsAppendKey(t *testing.T) {
 	router, err := route.New("shop", nil, route.Encoding{BigintAsString: true, BinaryAsBase64: true})
 	if err != nil {

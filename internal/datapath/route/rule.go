@@ -68,6 +68,10 @@ type Encoding struct {
 	BigintAsString bool // 64-bit integers as JSON strings
 	BinaryAsBase64 bool // else lowercase hex
 	MySQL          bool // generated WHERE conditions use MySQL syntax instead of Postgres's
+
+	// FiniteDates replaces the dates of a document that a search engine would reject it for. The
+	// infinities become the first and the last instant of four-digit years, and a zero date null.
+	FiniteDates bool
 }
 
 // rule is a compiled Rule.

@@ -47,7 +47,7 @@ func fieldMapping(t source.BaseType) string {
 
 // addColumnTypeTemplates adds dynamic templates that map fields by their SQL type. Otherwise the
 // engine would guess each type from the first value. It would map the price 10 as long, 9.90 as
-// float, the text "2024-01-15" as date, and the date "infinity" as text.
+// float, the text "2024-01-15" as date, and the date "0044-03-15 BC" as text.
 //
 // The added templates come last. The user's properties, dynamic templates and "dynamic": false
 // therefore take precedence, even if they come from an index template.

@@ -65,7 +65,7 @@ func TestMapping_UsesColumnTypeNotFirstValue(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	for _, settings := range []string{"", opensearch.InitialIndexSettingsJSON(columns)} {
 		e := open(t, "").withTypedColumns(t, settings)
-		rejected := e.createAndServe(t, "1", `{"day":"infinity"}`, misleading, ordinary)
+		rejected := e.createAndServe(t, "1", `{"day":"0044-03-15 BC"}`, misleading, ordinary)
 		if len(rejected) != 1 || rejected["0"] == nil {
 			t.Errorf("got the rejections %v, want only the date that the engine cannot hold", rejected)
 		}

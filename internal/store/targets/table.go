@@ -103,12 +103,13 @@ func (c Config) clientCertificate() tlsclient.Certificate {
 
 func searchEngineTargetKind(name string) Kind {
 	return Kind{
-		Name:     name,
-		Purpose:  "a search index",
-		LocalURL: "http://127.0.0.1:9200",
-		Vectors:  true,
-		Chunks:   true,
-		Tenants:  true,
+		Name:        name,
+		Purpose:     "a search index",
+		LocalURL:    "http://127.0.0.1:9200",
+		Vectors:     true,
+		Chunks:      true,
+		Tenants:     true,
+		FiniteDates: true,
 		Keys: append([]Key{
 			urlConfigKey("https://search:9200", "http://", "https://", oneHTTPAddress, refuseParameters),
 			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},

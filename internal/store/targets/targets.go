@@ -36,6 +36,8 @@ type Kind struct {
 	// Exact is set if the target needs each column value in Postgres's lossless text format,
 	// instead of as JSON: see source.Query.Exact.
 	Exact bool
+	// FiniteDates is set if the target cannot hold every date: see route.Encoding.
+	FiniteDates bool
 
 	// Namespace lists the config keys, such as "index", that select where on the server the
 	// documents are kept. Two stores with the same url must differ in one of these settings.

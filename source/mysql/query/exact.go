@@ -1,7 +1,6 @@
 package query
 
 import (
-	"bytes"
 	"encoding/hex"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
@@ -43,9 +42,8 @@ func (s *documentStatement) fieldsInPostgresFormat() []source.Field {
 	fields := make([]source.Field, len(s.fields))
 	for i, f := range s.fields {
 		value := source.Value{Kind: source.Text, Bytes: f.Value.Bytes}
-		switch t := wireTypeOf(&s.columns[i]); {
-		case f.Value.Kind == source.Null,
-			(t == sentDate || t == sentDatetime || t == sentTimestamp) && bytes.HasPrefix(value.Bytes, []byte("0000-00-00")):
+		switch {
+		case f.Value.Kind == source.Null, f.IsZeroDate():
 			value = source.Value{Kind: source.Null}
 		case f.Value.Kind == source.Binary:
 			value.Bytes = hex.AppendEncode([]byte(`\x`), value.Bytes)

@@ -41,5 +41,5 @@ func (s *documentStatement) Renew(ctx context.Context) error {
 	}
 
 	s.fields = nil
-	return s.classifyError(s.detectJSONAndDecimalColumns(ctx))
+	return s.classifyError(s.detectFormats(ctx))
 }

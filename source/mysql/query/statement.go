@@ -111,7 +111,7 @@ func (s *documentStatement) resolveResultColumns(ctx context.Context, table stri
 		}
 	}
 
-	return s.detectJSONAndDecimalColumns(ctx)
+	return s.detectFormats(ctx)
 }
 
 // isSameTableColumn reports whether two result columns are the same column of the same table.
@@ -133,7 +133,7 @@ func (s *documentStatement) wholeRowQuerySQL(ctx context.Context, table string) 
 	return "SELECT " + strings.Join(append([]string{"*"}, server.QuoteNames(hidden)...), ", ") + " FROM " + table, err
 }
 
-// detectJSONAndDecimalColumns fills s.fields, and marks the columns that hold JSON or decimals.
+// detectFormats fills s.fields, and marks the columns that hold JSON, decimals or dates.
 //
 // MariaDB reports JSON columns as text, so a query tests each text column with this expression:
 //
@@ -141,7 +141,7 @@ func (s *documentStatement) wholeRowQuerySQL(ctx context.Context, table string) 
 //
 // The column is NULL in that query, so COALESCE returns the 1, converted to the column's type. The
 // result is therefore [1] for a JSON column, and ["1"] for a text column.
-func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) error {
+func (s *documentStatement) detectFormats(ctx context.Context) error {
 	var texts []int
 	var questions []string
 
@@ -153,6 +153,8 @@ func (s *documentStatement) detectJSONAndDecimalColumns(ctx context.Context) err
 			field.As = source.JSON
 		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
 			field.As = source.Decimal
+		case resultType(f).HasDate():
+			field.As = source.Date
 		case s.session.MariaDB && wireTypeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
 			texts = append(texts, i)
 			questions = append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+server.QuoteName(field.Name)+", JSON_COMPACT('1')))) = 3")

@@ -270,6 +270,8 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 			field.As = source.JSON
 		case f.DataTypeOID == pgtype.NumericOID:
 			field.As = source.Decimal
+		case result.Type.HasDate():
+			field.As = source.Date
 		case slices.Contains([]string{"geometry", "geography"}, types[i].Name[strings.LastIndexByte(types[i].Name, '.')+1:]):
 			result.Spatial = true
 		}
