@@ -17,7 +17,8 @@ import (
 type failoverDB struct {
 	*sourceDB
 
-	standby func() *standbyServer // starts a standby of the current primary
+	standby      func() *standbyServer // starts a standby of the current primary
+	awaitDrained func(s *sandbox)      // waits until the checkpoint has passed all commits so far
 }
 
 // standbyServer controls a standby.
@@ -88,6 +89,7 @@ func newPostgresFailoverDB(t *testing.T, version string) *failoverDB {
 		pipeline: func(rules string) string { return pipelineText("shop", url, rules) },
 		exec:     func(sql string) { execute(t, primary.Load().URL("shop"), sql) },
 	}}
+	l.awaitDrained = func(*sandbox) { awaitDrained(t, primary.Load().URL("shop"), "kafkasync_shop") }
 
 	l.standby = func() *standbyServer {
 		old := primary.Load()
@@ -138,6 +140,7 @@ func newMySQLFailoverDB(t *testing.T, flavour string) *failoverDB {
 		},
 		loseUnread: func() { purgeBinlog(t, primary.Load()) },
 	}}
+	l.awaitDrained = func(s *sandbox) { awaitDrainedMySQL(t, s, primary.Load()) }
 
 	l.standby = func() *standbyServer {
 		old := primary.Load()

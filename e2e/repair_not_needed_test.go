@@ -129,9 +129,11 @@ func TestRepair_NotTriggeredByMigrationsRestartsOrFailovers(t *testing.T) {
 		}
 		requireNoRepair("migrations")
 
+		// Messages run ahead of a checkpoint that waits for the next save of the definitions. Even
+		// a clean stop could leave it within the last migration, whose table would then be resent.
+		l.awaitDrained(s)
+
 		for round := range envInt(t, "E2E_RESTARTS", 4) {
-			// Stop cleanly first. After a kill, the checkpoint could lie within the last migration,
-			// whose table would then be resent.
 			if round%2 == 1 {
 				n.kill(t)
 			} else if code := n.terminate(t); code != 0 {
