@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -102,7 +103,7 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	s.queryWarnings, s.queryErr = nil, nil
 
 	for _, f := range found {
-		if f.ID == finding.TimeZone && s.isQueryNew() {
+		if query.BlocksNewQuery(f) && s.isQueryNew() {
 			f.Severity = kafkasync.SeverityError
 		}
 
@@ -132,11 +133,11 @@ func (s *Store) isQueryNew() bool {
 // whyQueryMustNotRun returns why a query must not run, such as a full table scan for each document,
 // or nil if it may run. Only the query in this process's config file can be forbidden. Any other
 // query belongs to an older generation, and was checked when that generation was created.
-func (s *Store) whyQueryMustNotRun(query string) error {
+func (s *Store) whyQueryMustNotRun(sql string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if query != s.cfg.Definition.Query {
+	if sql != s.cfg.Definition.Query {
 		return nil
 	}
 

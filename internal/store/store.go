@@ -46,8 +46,8 @@ type Config struct {
 	Connections  int      // the pipeline's store_connections; 0: the default
 	ReplicaLoads write.ReplicaLoads
 	// CheckQuery returns the problems of the store's query. As long as any of them is an error, the
-	// store loads no documents with that query. For a new query, finding.TimeZone is an error. See
-	// also ErrUnknownTables.
+	// store loads no documents with that query. See also query.BlocksNewQuery and
+	// ErrUnknownTables.
 	CheckQuery func(ctx context.Context) ([]kafkasync.Finding, error)
 	// Trace determines which tables a query depends on.
 	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)

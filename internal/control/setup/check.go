@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
+	"github.com/kafkasync/kafkasync/internal/control/credential"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
@@ -206,7 +207,7 @@ func (r *recordingRouter) Captures(table string) bool {
 // credential.
 func (r *recordingRouter) WantedColumns(table string, columns, primaryKey []string) ([]string, error) {
 	wanted, err := r.Router.WantedColumns(table, columns, primaryKey)
-	if slices.ContainsFunc(wanted, isCredentialColumn) {
+	if slices.ContainsFunc(wanted, credential.IsColumn) {
 		r.withCredentialColumn = append(r.withCredentialColumn, table)
 	}
 	return wanted, err

@@ -31,8 +31,12 @@ func checkQuery(ctx context.Context, one *worker.Store, flavour string) (found [
 	} else {
 		found = append(checkQueryDependencies(ctx, one), finding.OK(finding.StoreQuery, "the database accepts the query"))
 		found = append(found, checkTenants(ctx, one)...)
+		found = append(found, checkSecretColumns(ctx, one)...)
 	}
-	if slices.ContainsFunc(found, isError) {
+
+	// The test write would send the secrets of a sample document to the target.
+	hasSecrets := slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == finding.SecretColumns })
+	if hasSecrets || slices.ContainsFunc(found, isError) {
 		return found, trial
 	}
 
@@ -55,6 +59,14 @@ func checkQuery(ctx context.Context, one *worker.Store, flavour string) (found [
 		checkValuesAreSearchable(ctx, one),
 		checkUnusedColumns(ctx, one),
 	), trial
+}
+
+func checkSecretColumns(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	found, err := one.DiagnoseSecretColumns(ctx)
+	if err != nil {
+		return []kafkasync.Finding{kafkasync.FindingOf(finding.SecretColumns, err)}
+	}
+	return found
 }
 
 // checkUnusedColumns warns of selected columns that the setting `document` leaves out.

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/worker"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -45,7 +46,7 @@ func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) [
 	for i := range opened.All {
 		one := &opened.All[i]
 		for _, f := range append(checkStore(ctx, cfg, one), warnIfTargetHasOtherOwner(ctx, cfg, one, running)...) {
-			if f.ID == finding.TimeZone && isNewStore(cfg, one.Name, running) { // it would not start
+			if query.BlocksNewQuery(f) && isNewStore(cfg, one.Name, running) { // it would not start
 				f.Severity = kafkasync.SeverityError
 			}
 

@@ -4,12 +4,12 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/credential"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
@@ -20,28 +20,6 @@ import (
 // In many frameworks, the primary key of a session or a token is the cookie or the token itself. A
 // message would hand it to every reader of the topic. Only names and types can tell, so a rule that
 // names a table is believed.
-
-// credentialWords matches a credential at the end of a name in snake case.
-const credentialWords = `[a-z]*(token|secret|password|credential)|(api|access|auth|activation|session)_?key|auth(orization)?_?code`
-
-var (
-	credentialColumn = regexp.MustCompile(`(^|_)(` + credentialWords + `|sess(ion)?_?id)$`)
-	credentialTable  = regexp.MustCompile(`(^|_)(` + credentialWords + `|(user|http|web)?session|password_reset|persistent_login)s?` +
-		`(_(data|store|storage|cache|v?[0-9]+))?$`)
-
-	wordStart = regexp.MustCompile(`([a-z0-9])([A-Z])`)
-)
-
-func inSnakeCase(name string) string {
-	return strings.ToLower(wordStart.ReplaceAllString(name, "${1}_$2"))
-}
-
-func isCredentialColumn(column string) bool { return credentialColumn.MatchString(inSnakeCase(column)) }
-
-func isCredentialTable(table string) bool {
-	_, name := source.SplitName(table)
-	return credentialTable.MatchString(inSnakeCase(name))
-}
 
 func hasWildcard(pattern string) bool {
 	_, _, literal := route.ParseTablePattern(pattern)
@@ -57,7 +35,7 @@ func findCredentials(ctx context.Context, cfg *config.Config, p config.Pipeline,
 		return found && hasWildcard(rule.Match) && !rule.Skip && !rule.Unpublished && !ofStore
 	}
 
-	suspects := slicesx.SortedSet(slicesx.Filter(seen.tables, isCredentialTable), seen.withCredentialColumn)
+	suspects := slicesx.SortedSet(slicesx.Filter(seen.tables, credential.IsTable), seen.withCredentialColumn)
 	suspects = slicesx.Filter(suspects, isUnasked)
 	if len(suspects) == 0 {
 		return nil, nil
@@ -86,11 +64,8 @@ func publishedCredential(rules *route.Router, table string, d source.Description
 	published, _ := rules.WantedColumns(table, d.Columns, key) // T03 reports the error
 
 	for _, column := range published {
-		named := isCredentialColumn(column) || isCredentialTable(table) && slices.Contains(key, column)
-
-		// A number is no secret: such a session has its cookie in another column.
-		opaque := slices.Contains([]source.BaseType{source.TypeText, source.TypeBinary, source.TypeUnknown}, d.Types[column].Base)
-		if named && opaque {
+		named := credential.IsColumn(column) || credential.IsTable(table) && slices.Contains(key, column)
+		if named && credential.FitsType(d.Types[column].Base) {
 			return column
 		}
 	}

@@ -169,22 +169,28 @@ func (s *Store) checkQuery(ctx context.Context) ([]kafkasync.Finding, error) {
 	}
 	s.learnKeyColumns(ctx)
 
+	secrets, err := s.DiagnoseSecretColumns(ctx)
+	if err != nil {
+		return nil, err
+	}
+
 	// While the query runs for some tenants, no finding with a fix for each tenant is kept.
 	found, err := s.DiagnoseTablesReadByQuery(ctx, s.runsForSomeTenants())
 	if err != nil {
 		zone, zoneErr := s.diagnoseTimeZone(ctx, "the query could not be analyzed")
-		return zone, cmp.Or(zoneErr, fmt.Errorf("%w: %w", store.ErrUnknownTables, err))
+		return append(secrets, zone...), cmp.Or(zoneErr, fmt.Errorf("%w: %w", store.ErrUnknownTables, err))
 	}
 
 	// A tenant that lacks an index fails by itself, unless all do.
 	failsOnlyTenants := s.runsForSomeTenants()
 
-	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
+	found = slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
 		if f.ID == finding.TableScan && failsOnlyTenants {
 			return true
 		}
 		return f.Severity != kafkasync.SeverityError && !query.WarnsOfWrongDocuments(f)
-	}), nil
+	})
+	return append(secrets, found...), nil
 }
 
 func (s *Store) runsForSomeTenants() bool {

@@ -50,6 +50,7 @@ const (
 	GeometryColumns    = "S22"
 	Tenants            = "S23"
 	TimeZone           = "S24"
+	SecretColumns      = "S25"
 	EmbeddingModel     = "S30"
 	EmbeddingText      = "S31"
 	EmbeddingTokens    = "S32"

@@ -127,6 +127,12 @@ func WarnsOfWrongDocuments(f kafkasync.Finding) bool {
 	return slices.Contains([]string{finding.IDsPlaceholder, finding.RowsOutsideTable, finding.NamesakeTable, finding.TimeZone}, f.ID)
 }
 
+// BlocksNewQuery reports whether a warning is an error for a query that has not run yet. To stop a
+// running store for it would only add stale documents to the harm.
+func BlocksNewQuery(f kafkasync.Finding) bool {
+	return f.ID == finding.TimeZone || f.ID == finding.SecretColumns
+}
+
 // firstFix returns the first fix of a kind that is advised for a table, or "".
 func firstFix(d *source.Dependency, kind source.AdviceKind) (fix string) {
 	for _, a := range d.Advice {
