@@ -102,7 +102,7 @@ func TestSpotCheck_ReportsAndRepairsDeletedDocuments(t *testing.T) {
 	for which, kind := range map[string]targetKind{"oldest": index, "newest": cache, "random": index} {
 		t.Run(which, func(t *testing.T) {
 			simulateSpotChecks(t, storeSetup{
-				kind: kind, keys: noBackgroundPasses, latency: time.Second,
+				oneNode: true, kind: kind, keys: noBackgroundPasses, latency: time.Second,
 			}, func(s *simStoreCluster) {
 				generation := s.liveGeneration()
 				s.deleteDocuments(fifthOfIDs(which, 1)...)
@@ -238,7 +238,7 @@ func TestSpotCheck_BacksOffIfDamageReturns(t *testing.T) {
 }
 
 func TestSpotCheck_OnlyReportsDocumentsThatTargetDrops(t *testing.T) {
-	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
+	simulateSpotChecks(t, storeSetup{oneNode: true, keys: noBackgroundPasses}, func(s *simStoreCluster) {
 		generation := s.liveGeneration()
 		s.target.drops.Store(new(func(d target.Document) bool { return bytes.Contains(d.Body, []byte("dropped")) }))
 		s.db.Commit(steps(sourcetest.Insert, spotRows+1, spotRows+400, "dropped"))
@@ -296,7 +296,7 @@ func TestSpotCheck_ReportsDamageBeforeBackgroundPassCallsItDrift(t *testing.T) {
 
 // The rows of a bulk insert are in the table before their documents are in the target.
 func TestSpotCheck_DoesNotMistakeLagForDamage(t *testing.T) {
-	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses, latency: 8 * time.Second}, func(s *simStoreCluster) {
+	simulateSpotChecks(t, storeSetup{oneNode: true, keys: noBackgroundPasses, latency: 8 * time.Second}, func(s *simStoreCluster) {
 		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Truncate, Row: sourcetest.ItemRow(0, "")}})
 		s.db.Commit(steps(sourcetest.Insert, 1, spotRows, "again"))
 		s.awaitDocuments(time.Minute, allItems)
@@ -356,7 +356,7 @@ func churnForTenMinutes(s *simStoreCluster) {
 }
 
 func TestSpotCheck_CostsIdleStoreNoRequest(t *testing.T) {
-	simulateSpotChecks(t, storeSetup{keys: noBackgroundPasses}, func(s *simStoreCluster) {
+	simulateSpotChecks(t, storeSetup{oneNode: true, keys: noBackgroundPasses}, func(s *simStoreCluster) {
 		sleep(noticeWithin)
 		before := s.target.requests.Load()
 		sleep(2 * time.Minute)

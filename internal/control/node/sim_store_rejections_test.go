@@ -13,7 +13,7 @@ import (
 
 // The seeds 298616096 and 78245487 of the fault loop left a corrected row listed for ten minutes.
 func TestRejection_IsRetriedOnceSoonAfterItIsListed(t *testing.T) {
-	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
+	simulateStore(t, storeSetup{oneNode: true}, func(s *simStoreCluster) {
 		var isFixed atomic.Bool
 		var refusals atomic.Int64 // of the row that is never accepted
 		s.target.rejects.Store(new(func(d target.Document) bool {

@@ -93,7 +93,7 @@ func TestStore_ReindexesWipedTarget(t *testing.T) {
 }
 
 func TestStore_CatchesUpAfterTargetOutage(t *testing.T) {
-	simulateStore(t, storeSetup{}, func(s *simStoreCluster) {
+	simulateStore(t, storeSetup{oneNode: true}, func(s *simStoreCluster) {
 		generation := s.liveGeneration()
 		s.target.down.Store(true)
 		for minute := range int64(3) {
@@ -133,7 +133,7 @@ func TestStore_KeepsDocumentsOfEmptiedSourceTableUntilOperatorConfirmsDeletes(t 
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			simulateStore(t, storeSetup{kind: cache}, func(s *simStoreCluster) {
+			simulateStore(t, storeSetup{oneNode: true, kind: cache}, func(s *simStoreCluster) {
 				before := s.documents(allItems)
 				s.loseSlotBefore(func() { s.db.Commit(steps(sourcetest.Delete, 1, storeRows-tt.left, "")) })
 				sleep(time.Minute)

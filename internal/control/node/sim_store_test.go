@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/control/worker"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -52,6 +53,8 @@ type storeSetup struct {
 	rate    int           // of backfills; 0: the default
 	latency time.Duration // of a write to the target
 	loading bool          // the scenario starts before the initial load is complete
+	// oneNode suits a scenario of minutes in which no node fails: Raft would be most of its cost.
+	oneNode bool
 
 	prepare func(s *simStoreCluster) // runs before the nodes and the process start
 }
@@ -59,7 +62,7 @@ type storeSetup struct {
 // storeRows is the size of the table at the beginning. It is above record.MinDocsForDeleteGuard.
 const storeRows = 200
 
-// simulateStore runs a scenario on three nodes and one store process.
+// simulateStore runs a scenario on a cluster and one store process.
 func simulateStore(t *testing.T, setup storeSetup, scenario func(s *simStoreCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -69,7 +72,12 @@ func simulateStore(t *testing.T, setup storeSetup, scenario func(s *simStoreClus
 			keys += fmt.Sprint("\n    backfill_rate: ", setup.rate)
 		}
 
-		s := &simStoreCluster{simCluster: newSimCluster(t, keys), target: newSimTarget(cmp.Or(setup.kind, index))}
+		members := []string{"a", "b", "c"}
+		if setup.oneNode {
+			members = members[:1]
+		}
+
+		s := &simStoreCluster{simCluster: newSimClusterOf(t, members, keys), target: newSimTarget(cmp.Or(setup.kind, index))}
 		query := cmp.Or(setup.query, allItems)
 		s.plain = s.config
 		s.target.latency = setup.latency
@@ -83,7 +91,7 @@ func simulateStore(t *testing.T, setup storeSetup, scenario func(s *simStoreClus
 
 		defer s.close()
 		defer s.stopProcesses()
-		s.start("a", "b", "c")
+		s.start(members...)
 		s.startProcess(query)
 		s.awaitCluster()
 		if !setup.loading {
@@ -130,7 +138,8 @@ func (s *simStoreCluster) startProcess(query string) {
 	}
 
 	host := processHost(len(s.processes))
-	nodes, err := client.NewWithDialer(cfg.HTTP, simDialer{&s.network, host}, "a:7480", "b:7480", "c:7480")
+	addresses := slicesx.Map(s.members, func(id string) string { return id + ":7480" })
+	nodes, err := client.NewWithDialer(cfg.HTTP, simDialer{&s.network, host}, addresses...)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -38,6 +38,7 @@ import (
 // Kafka and the network are in memory.
 type simCluster struct {
 	t       *testing.T
+	members []string // the IDs of the config file's nodes
 	network simnet.Network
 	db      *simDatabase
 	kafka   *simKafka
@@ -71,24 +72,31 @@ func simulate(t *testing.T, options string, scenario func(s *simCluster)) {
 
 // newSimCluster starts nothing. keys are those of the pipeline shop besides its source.
 func newSimCluster(t *testing.T, keys string) *simCluster {
+	return newSimClusterOf(t, []string{"a", "b", "c"}, keys)
+}
+
+func newSimClusterOf(t *testing.T, members []string, keys string) *simCluster {
 	s := &simCluster{
 		t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: newSimKafka(), db: newSimDatabase(),
-		token: simToken,
+		members: members, token: simToken,
 	}
 	s.hosts = map[string]*simHost{}
 	s.nodes = map[string]*node.Node{}
+
+	var nodes strings.Builder
+	for _, id := range members {
+		fmt.Fprintf(&nodes, "\n    - {id: %[1]s, raft: \"%[1]s:7400\", http: \"%[1]s:7480\"}", id)
+	}
 	s.config = `
 kafka: {brokers: ["kafka:9092"]}
 http: {token: ` + simToken + `}
 cluster:
-  nodes:
-    - {id: a, raft: "a:7400", http: "a:7480"}
-    - {id: b, raft: "b:7400", http: "b:7480"}
-    - {id: c, raft: "c:7400", http: "c:7480"}
+  nodes:` + nodes.String() + `
 pipelines:
   - name: shop
     source: {postgres: {url: "postgres://cdc@db/shop"}}
     ` + keys
+
 	// The sweep of a table that is empty after a loss waits for an hour.
 	s.insert(1)
 	s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 1, "a line")}})
@@ -97,10 +105,10 @@ pipelines:
 
 func (s *simCluster) awaitCluster() {
 	s.t.Helper()
-	s.await(time.Minute, "three voters and a pipeline that streams", func(status api.Status) bool {
-		votes := func(n api.Node) bool { return n.Role == "leader" || n.Role == "follower" }
+	s.await(time.Minute, "all nodes as voters, and a pipeline that streams", func(status api.Status) bool {
+		hasNoVote := func(n api.Node) bool { return n.Role != "leader" && n.Role != "follower" }
 		nodes := status.Cluster.Nodes
-		return isStreaming(status) && len(nodes) == 3 && votes(nodes[0]) && votes(nodes[1]) && votes(nodes[2])
+		return isStreaming(status) && len(nodes) == len(s.members) && !slices.ContainsFunc(nodes, hasNoVote)
 	})
 }
 
@@ -272,13 +280,18 @@ func (s *simCluster) status() (status api.Status) {
 	return status
 }
 
-// command sends an operator's command to a follower. It returns the error of a refusal, or "".
+// command sends an operator's command to a follower, if the cluster has any. It returns the error
+// of a refusal, or "".
 func (s *simCluster) command(path string, command api.Command) string {
 	s.t.Helper()
-	leader := s.status().Cluster.Leader
-	followers := slices.DeleteFunc(slices.Sorted(maps.Keys(s.running)), func(id string) bool { return id == leader })
+	nodes := slices.Sorted(maps.Keys(s.running))
+	if len(s.members) > 1 {
+		leader := s.status().Cluster.Leader
+		nodes = slices.DeleteFunc(nodes, func(id string) bool { return id == leader })
+	}
+
 	var failure api.Failure
-	s.request(followers[0], http.MethodPost, "/api/"+path, command, &failure)
+	s.request(nodes[0], http.MethodPost, "/api/"+path, command, &failure)
 	return failure.Error
 }
 
