@@ -90,8 +90,10 @@ func deleteAllRecords(t *testing.T, brokers string, partitions []consumer.Partit
 	must(t, err)
 }
 
-func defaultProductsPipeline(name, url, topic string) string {
-	return fmt.Sprintf("- name: %s\n  source: {postgres: {url: %q}}\n  tables:\n    - {match: public.products, topic: %s}\n", name, url, topic)
+// defaultProductsPipeline returns a pipeline with one rule. more holds further keys of that rule.
+func defaultProductsPipeline(name, url, topic, more string) string {
+	return fmt.Sprintf("- name: %s\n  source: {postgres: {url: %q}}\n  tables:\n    - {match: public.products, topic: %s%s}\n",
+		name, url, topic, more)
 }
 
 func TestLateConsumer_IsRebuiltAndItsBadRowIsReported(t *testing.T) {
@@ -103,8 +105,10 @@ func TestLateConsumer_IsRebuiltAndItsBadRowIsReported(t *testing.T) {
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)", "INSERT INTO products SELECT generate_series(1, 50)")
 
+	// Unlike a retention, the test deletes records within seconds. If the delayer had not fetched
+	// them by then, the status would rightly report their delay messages as lost.
 	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", brokers),
-		defaultProductsPipeline("late", url, topic))
+		defaultProductsPipeline("late", url, topic, ", delay: 0"))
 	s.start(t).awaitState(t, "streaming")
 
 	awaitStatus := func(parts ...string) {
@@ -143,7 +147,7 @@ func TestStoppedConsumer_LagsByTheAgeOfItsOldestChange(t *testing.T) {
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)", "INSERT INTO products VALUES (1)")
 
 	s := newSandbox(t, plainBuild, fmt.Sprintf("brokers: [%s]", brokers),
-		defaultProductsPipeline("stopped", url, topic))
+		defaultProductsPipeline("stopped", url, topic, ""))
 	s.start(t).awaitState(t, "streaming")
 
 	cfg := consumer.Config{Brokers: []string{brokers}, Topics: []string{topic}, Name: topic + "-indexer"}
