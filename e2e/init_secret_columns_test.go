@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"regexp"
@@ -8,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -56,6 +58,14 @@ func TestStoreWithoutQuery_CopiesNoPasswordHash(t *testing.T) {
 				status, _, _ := s.command(t, "status")
 				return missingText("the status", status, problem)
 			})
+
+			// A store that only warned would have the same text, and no alias yet.
+			var status api.Status
+			output, _, _ = s.command(t, "status", "--json")
+			must(t, json.Unmarshal([]byte(output), &status))
+			if one := status.Stores[0]; one.State != api.StoreWaiting || !strings.Contains(one.Error, problem) {
+				t.Fatalf("got the state %s and the error %q, want the store to wait for a query", one.State, one.Error)
+			}
 			if docs, _ := search.all(t.Context()); len(docs) > 0 {
 				t.Fatalf("got the documents %v, want none before the store has a query", docs)
 			}
