@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/roster"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -27,7 +28,7 @@ type Operator struct {
 	Hold       cluster.HoldFunc
 	Stores     Stores
 	Delays     Delays
-	Roster     *status.Roster
+	Roster     *roster.Roster
 	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
 	Logger     *slog.Logger
 

@@ -25,6 +25,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/events"
 	"github.com/kafkasync/kafkasync/internal/control/leader"
 	"github.com/kafkasync/kafkasync/internal/control/migrate"
+	"github.com/kafkasync/kafkasync/internal/control/roster"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/control/web"
@@ -87,7 +88,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	n.stores.Reporter.EmbeddedRetention = EmbeddedRetention(cfg)
 	n.events = events.New(n.raft, func(ctx context.Context) (api.Status, error) { return n.report.ClusterStatus(ctx) }, log)
 
-	roster := status.NewRoster(n.raft, log)
+	consumers := roster.New(n.raft, n.raft, n.pipelines, log)
 	n.report = status.New(status.Config{
 		Name:           cfg.Name,
 		Peers:          n.raft,
@@ -111,7 +112,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Embedded:       cfg.Embedded,
 		Journal:        n.events,
 		OnGroups:       n.stores.Meter.RecordGroups,
-		Roster:         roster,
+		Roster:         consumers,
 	})
 
 	n.operator = &admin.Operator{
@@ -124,7 +125,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Logger:     log,
 		Reload:     parts.Reload,
 		Executed:   n.events.RecordCommand,
-		Roster:     roster,
+		Roster:     consumers,
 
 		RefuseUnknownGroup: parts.RefuseUnknownGroup,
 	}

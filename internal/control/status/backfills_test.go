@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
+	"github.com/kafkasync/kafkasync/internal/control/roster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
@@ -86,7 +87,7 @@ func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 		}
 
 		r := &Collector{consumers: &consumerMonitor{}}
-		r.consumers.read.Store(&consumerProgress{"items": {read: tt.read}})
+		r.consumers.read.Store(&roster.Progress{"items": {Read: tt.read}})
 		var status api.Status
 		r.addBackfills(&status, raftstate.Status{
 			Pipelines: []raftstate.Pipeline{{

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/roster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
@@ -49,7 +50,7 @@ type Config struct {
 	// OnGroups gets the result of each poll of the consumer groups. It may be nil.
 	OnGroups func([]kafka.Group)
 	// Roster may be nil. The status then reports no expired offsets.
-	Roster *Roster
+	Roster *roster.Roster
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 	Embedded      bool // the node uses the embedded broker, whose topics only stores read

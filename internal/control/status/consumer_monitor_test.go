@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/roster"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
@@ -43,7 +44,7 @@ func withMonitor(t *testing.T, partitions int, test func(m *monitored)) {
 		m.monitor = &consumerMonitor{
 			topics:   func() map[string]bool { return map[string]bool{"products": true} },
 			ask:      m.list,
-			remember: func(context.Context, groupPoll) (unwatched, error) { return unwatched{}, nil },
+			remember: func(context.Context, roster.Poll) (roster.Unwatched, error) { return roster.Unwatched{}, nil },
 			log:      slog.New(slog.DiscardHandler),
 			lags:     lagMeter{reader: m.scanner},
 			letters:  letterMonitor{reader: m.scanner},
@@ -86,7 +87,7 @@ func (m *monitored) publish(message kafkasync.Message) { m.write("products", 0, 
 func (m *monitored) pass(d time.Duration) *api.Status {
 	m.t.Helper()
 	for end := time.Now().Add(d); time.Now().Before(end); {
-		<-time.After(consumersEvery)
+		<-time.After(roster.PollEvery)
 		if err := m.monitor.pollOnce(m.t.Context()); err != nil {
 			m.t.Fatal(err)
 		}
@@ -115,7 +116,7 @@ func TestLag_CostsNothingWhileGroupKeepsUp(t *testing.T) {
 		for offset := range int64(20) {
 			m.offsets["indexer"] = offset
 			m.publish(kafkasync.Message{})
-			m.wantLag(consumersEvery, "0", 0)
+			m.wantLag(roster.PollEvery, "0", 0)
 		}
 	})
 }
@@ -124,7 +125,7 @@ func TestLag_IsAgeOfOldestChangeForThisGroup(t *testing.T) {
 	withMonitor(t, 1, func(m *monitored) {
 		m.publish(kafkasync.Message{Delayed: time.Minute})
 		m.publish(kafkasync.Message{For: "cache"})
-		m.wantLag(consumersEvery, "unknown", 0)
+		m.wantLag(roster.PollEvery, "unknown", 0)
 		m.wantLag(time.Hour, "0", 1)
 
 		m.publish(kafkasync.Message{})
@@ -137,7 +138,7 @@ func TestLag_IsAgeOfOldestChangeForThisGroup(t *testing.T) {
 		m.offsets["indexer"] = 0 // a reset
 		m.wantLag(time.Minute, "3780", 4)
 		m.offsets["indexer"] = 4
-		m.wantLag(consumersEvery, "0", 4)
+		m.wantLag(roster.PollEvery, "0", 4)
 	})
 }
 
@@ -152,8 +153,8 @@ func TestLag_IsSearchedWithinBudget(t *testing.T) {
 		}
 		m.publish(kafkasync.Message{})
 
-		m.wantLag(2*consumersEvery, "unknown", maxSearches)
-		m.wantLag(consumersEvery, "30", maxSearches+1)
+		m.wantLag(2*roster.PollEvery, "unknown", maxSearches)
+		m.wantLag(roster.PollEvery, "30", maxSearches+1)
 	})
 }
 
@@ -164,11 +165,11 @@ func TestLag_OfManyGroupsIsFoundInTurns(t *testing.T) {
 		}
 		m.publish(kafkasync.Message{})
 
-		m.pass(2 * consumersEvery)
+		m.pass(2 * roster.PollEvery)
 		if got := m.scanner.Fetches(); got != maxSearchReads {
 			t.Errorf("got %d fetches in one poll, want %d", got, maxSearchReads)
 		}
-		m.wantLag(2*consumersEvery, "40", 3*maxSearchReads)
+		m.wantLag(2*roster.PollEvery, "40", 3*maxSearchReads)
 	})
 }
 
@@ -231,7 +232,7 @@ func TestStalledConsumer_ProblemNamesTheMessage(t *testing.T) {
 		m.wantProblem(3*time.Minute, "has made no progress", `the row "13" of public.products`, skip)
 
 		m.report.Blocked = true
-		m.wantProblem(consumersEvery, "is blocked by the message at offset 1 of partition 0 of topic products", `"13"`, skip)
+		m.wantProblem(roster.PollEvery, "is blocked by the message at offset 1 of partition 0 of topic products", `"13"`, skip)
 	})
 }
 
@@ -255,13 +256,13 @@ func TestDeadLetters_AreProblemUntilResolved(t *testing.T) {
 
 		m.report.LettersDenied = true
 		m.write("dead", 0, deadletter.Resolution("indexer", "products", rowOf("1")))
-		m.wantProblem(consumersEvery, "for 1 row", "grant the consumer's Kafka user the operation Read on the topic dead")
+		m.wantProblem(roster.PollEvery, "for 1 row", "grant the consumer's Kafka user the operation Read on the topic dead")
 
 		m.write("dead", 0, deadletter.ResolutionOfAll("indexer"))
-		m.wantProblem(consumersEvery)
+		m.wantProblem(roster.PollEvery)
 
 		m.scanner.Refuse(ck.NewError(ck.ErrTopicAuthorizationFailed, "", false))
 		bury("indexer", "4")
-		m.wantProblem(consumersEvery, "cannot be read", "grant kafkasync's Kafka user the operation Read on the topic dead")
+		m.wantProblem(roster.PollEvery, "cannot be read", "grant kafkasync's Kafka user the operation Read on the topic dead")
 	})
 }

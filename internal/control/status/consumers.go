@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/roster"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -22,14 +23,9 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-const (
-	consumersEvery   = 10 * time.Second
-	consumersTimeout = 10 * time.Second
-	// pollPauseFactor limits the load on a Kafka cluster with many consumer groups: the pause
-	// between two polls is this many times the duration of the last poll.
-	pollPauseFactor   = 10
-	consumersMaxPause = time.Minute // bounds the staleness of the lag
-)
+// pollPauseFactor limits the load on a Kafka cluster with many consumer groups: the pause between
+// two polls is this many times the duration of the last poll.
+const pollPauseFactor = 10
 
 // consumerMonitor polls Kafka for the lag of the published topics' consumers. Only the leader
 // polls.
@@ -39,12 +35,12 @@ type consumerMonitor struct {
 	ask      func(ctx context.Context, topics map[string]bool) (kafka.GroupListing, error)
 	release  func()              // drops what ask and remember keep between polls
 	onGroups func([]kafka.Group) // may be nil
-	remember func(context.Context, groupPoll) (unwatched, error)
+	remember func(context.Context, roster.Poll) (roster.Unwatched, error)
 	log      *slog.Logger
 
-	found atomic.Pointer[[]api.Consumer]   // nil while nothing is known
-	seen  map[string]groupSnapshot         // by group; only run uses it
-	read  atomic.Pointer[consumerProgress] // nil while nothing is known
+	found atomic.Pointer[[]api.Consumer]  // nil while nothing is known
+	seen  map[string]groupSnapshot        // by group; only run uses it
+	read  atomic.Pointer[roster.Progress] // nil while nothing is known
 
 	lags      lagMeter // only run uses these three
 	letters   letterMonitor
@@ -91,7 +87,7 @@ func (c *consumerMonitor) run(ctx context.Context) {
 			if err := c.pollOnce(ctx); failed.IsNewError(err) && ctx.Err() == nil {
 				c.log.InfoContext(ctx, "the consumer groups of the topics cannot be checked, so the status may omit them", "err", err)
 			}
-			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, pollPauseFactor*time.Since(began))))
+			next = time.Now().Add(min(roster.MaxPollPause, max(roster.PollEvery, pollPauseFactor*time.Since(began))))
 		}
 
 		if !wait.For(ctx, wait.ClockAlignedPause(time.Second)) {
@@ -109,13 +105,13 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 		return nil
 	}
 
-	asking, cancel := context.WithTimeout(ctx, consumersTimeout)
+	asking, cancel := context.WithTimeout(ctx, roster.PollTimeout)
 	defer cancel()
 	asked := time.Now()
 	listing, err := c.ask(asking, topics)
 	if err != nil {
 		c.found.Store(nil)
-		c.noteUnchecked(&kafka.GroupListing{Err: err}, unwatched{}, asked)
+		c.noteUnchecked(&kafka.GroupListing{Err: err}, roster.Unwatched{}, asked)
 		return err
 	}
 
@@ -126,12 +122,12 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	}
 
 	if listing.IsComplete() { // otherwise the slowest consumer may be absent
-		before := cmp.Or(c.read.Load(), &consumerProgress{})
-		c.read.Store(new(before.update(listing.Groups, asked)))
+		before := cmp.Or(c.read.Load(), &roster.Progress{})
+		c.read.Store(new(before.Update(listing.Groups, asked)))
 	}
 
 	polled := time.Now()
-	left, err := c.remember(ctx, groupPoll{GroupListing: listing, topics: topics})
+	left, err := c.remember(ctx, roster.Poll{GroupListing: listing, Published: topics})
 	c.readTopics(ctx)
 	c.update(listing.Groups, polled)
 	c.noteUnchecked(&listing, left, asked)
@@ -139,16 +135,16 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 }
 
 // noteUnchecked publishes what a poll has missed.
-func (c *consumerMonitor) noteUnchecked(listing *kafka.GroupListing, left unwatched, polled time.Time) {
-	if listing.IsComplete() && len(left.denied) == 0 && left.unremembered == 0 {
+func (c *consumerMonitor) noteUnchecked(listing *kafka.GroupListing, left roster.Unwatched, polled time.Time) {
+	if listing.IsComplete() && len(left.Denied) == 0 && left.Unremembered == 0 {
 		c.unchecked.Store(nil)
 		return
 	}
 
 	unchecked := &api.UncheckedConsumers{
 		Groups:       listing.Uninspected + len(listing.Unanswered),
-		Denied:       left.denied,
-		Unremembered: left.unremembered,
+		Denied:       left.Denied,
+		Unremembered: left.Unremembered,
 	}
 	if listing.Err != nil {
 		unchecked.Error = listing.Err.Error()
@@ -165,7 +161,7 @@ func (c *consumerMonitor) readTopics(ctx context.Context) {
 	// A store measures its own staleness.
 	groups := slicesx.WithoutFunc(c.last, func(g kafka.Group) bool { return record.IsGroupOfAnyStore(g.Name) })
 
-	ctx, cancel := context.WithTimeout(ctx, consumersTimeout)
+	ctx, cancel := context.WithTimeout(ctx, roster.PollTimeout)
 	defer cancel()
 
 	var reading sync.WaitGroup
@@ -253,7 +249,7 @@ func (c *consumerMonitor) describeStall(name string, at partitionOffset, report 
 
 // stateOfRepair returns what has become of a repair whose sweep was published at the given time.
 func (c *consumerMonitor) stateOfRepair(topic string, ended time.Time) string {
-	if known := c.read.Load(); known == nil || !ended.Before((*known)[topic].read) {
+	if known := c.read.Load(); known == nil || !ended.Before((*known)[topic].Read) {
 		return api.SentAgain
 	}
 
@@ -300,13 +296,12 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 	}
 }
 
-// releaseGroups ends a term as the leader. Offsets from this term must not be compared with those
-// of a later one, because the consumers read on in between.
+// releaseGroups ends a term as the leader.
 func (c *Collector) releaseGroups() {
 	c.Groups.Close()
 	c.Topics.Close()
 	if c.Roster != nil {
-		c.Roster.seen = nil
+		c.Roster.EndTerm()
 	}
 }
 
@@ -316,26 +311,25 @@ func (c *Collector) findGroups(ctx context.Context, topics map[string]bool) (kaf
 		Skip:   func(group string) bool { return strings.HasPrefix(group, c.Name+"-delayer-") },
 	}
 	if c.Roster != nil {
-		q.Expected = c.Roster.names()
+		q.Expected = c.Roster.Names()
 	}
 	return c.Groups.Find(ctx, q)
 }
 
 // updateRoster gives the roster the result of a poll, with the backfills of all pipelines.
-func (c *Collector) updateRoster(ctx context.Context, poll groupPoll) (unwatched, error) {
+func (c *Collector) updateRoster(ctx context.Context, poll roster.Poll) (roster.Unwatched, error) {
 	if c.Roster == nil {
-		return unwatched{}, nil
+		return roster.Unwatched{}, nil
 	}
 
 	state := c.Peers.Status()
 	for _, p := range state.Pipelines {
-		poll.backfills = append(poll.backfills, c.backfillsOf(p))
+		poll.Backfills = append(poll.Backfills, c.backfillsOf(p))
 	}
-	if len(c.Roster.expired()) > 0 {
-		poll.gone = c.goneTopics(state, time.Now())
+	if len(c.Roster.Expired()) > 0 {
+		poll.Gone = c.goneTopics(state, time.Now())
 	}
-	poll.rebuilder = &pipelineRebuilder{collector: c}
-	return c.Roster.update(ctx, &poll)
+	return c.Roster.Update(ctx, &poll)
 }
 
 // ConsumersForMetrics returns the consumer groups as of the last poll, except those of stores.
@@ -348,5 +342,5 @@ func (c *Collector) ExpiredConsumers() []api.ExpiredConsumer {
 	if c.Roster == nil {
 		return nil
 	}
-	return c.Roster.expired()
+	return c.Roster.Expired()
 }

@@ -1,4 +1,4 @@
-package status
+package roster
 
 import (
 	"cmp"
@@ -30,17 +30,17 @@ type rebuilder interface {
 	rebuild(ctx context.Context, group string, topics []string) error
 }
 
-func (t *rosterTopic) setRebuild(state rebuildState, now time.Time) {
+func (t *topicEntry) setRebuild(state rebuildState, now time.Time) {
 	t.Rebuild = state
 	t.RebuildSince = now
 }
 
-func (t *rosterTopic) isRebuilding() bool {
+func (t *topicEntry) isRebuilding() bool {
 	return t.Rebuild == rebuildDue || t.Rebuild == rebuildSending
 }
 
 // advanceRebuild takes the step that a poll allows, after observe.
-func (t *rosterTopic) advanceRebuild(s *sighting, topic string, with rebuilder, now time.Time) {
+func (t *topicEntry) advanceRebuild(s *sighting, topic string, with rebuilder, now time.Time) {
 	switch t.Rebuild {
 	case "":
 		if t.Loss == api.BeginningDeleted && !with.canRebuild(topic) { // the old rows are not wanted
@@ -58,7 +58,7 @@ func (t *rosterTopic) advanceRebuild(s *sighting, topic string, with rebuilder, 
 			t.setRebuild(rebuildFailed, now)
 		}
 	case rebuildUnread:
-		if s.progress[topic].read.After(t.RebuildSince) {
+		if s.progress[topic].Read.After(t.RebuildSince) {
 			t.setRebuild("", time.Time{})
 		}
 	case rebuildFailed:
@@ -69,7 +69,7 @@ func (t *rosterTopic) advanceRebuild(s *sighting, topic string, with rebuilder, 
 }
 
 // needsRebuild reports whether the group has lost messages, and would read new ones.
-func (t *rosterTopic) needsRebuild(s *sighting, topic string) bool {
+func (t *topicEntry) needsRebuild(s *sighting, topic string) bool {
 	// A client may commit nothing until its next message. It has chosen its offset once it has
 	// been a member for two polls.
 	isReading := s.group.Running && (!t.Returned.IsZero() || s.wasRunning)
@@ -80,7 +80,7 @@ func (t *rosterTopic) needsRebuild(s *sighting, topic string) bool {
 }
 
 // dueTopics returns the topics whose backfills must be stored, sorted by name.
-func (e *rosterEntry) dueTopics() []string {
+func (e *entry) dueTopics() []string {
 	names := slices.Sorted(maps.Keys(e.Topics))
 	return slices.DeleteFunc(names, func(name string) bool { return e.Topics[name].Rebuild != rebuildDue })
 }
@@ -95,7 +95,7 @@ func (r *Roster) startDueRebuilds(ctx context.Context, with rebuilder) error {
 
 		// The edit keeps 'consumer forget' out until it can find the backfills.
 		var starting error
-		err := r.edit(ctx, func(entries rosterEntries) { starting = r.startRebuild(ctx, name, entries[name], with) })
+		err := r.edit(ctx, func(entries entrySet) { starting = r.startRebuild(ctx, name, entries[name], with) })
 		if err = cmp.Or(starting, err); err != nil {
 			return fmt.Errorf("rebuilding consumer %s: %w", name, err)
 		}
@@ -103,7 +103,7 @@ func (r *Roster) startDueRebuilds(ctx context.Context, with rebuilder) error {
 	return nil
 }
 
-func (r *Roster) startRebuild(ctx context.Context, name string, e rosterEntry, with rebuilder) error {
+func (r *Roster) startRebuild(ctx context.Context, name string, e entry, with rebuilder) error {
 	topics := e.dueTopics()
 	if len(topics) == 0 {
 		return nil

@@ -1,4 +1,4 @@
-package status
+package roster
 
 import (
 	"context"
@@ -13,7 +13,8 @@ import (
 
 // pipelineRebuilder implements rebuilder for the pipelines of the leader, during one poll.
 type pipelineRebuilder struct {
-	collector *Collector
+	peers     cluster.Peers
+	pipelines supervisor.Pipelines
 	byTopic   map[string][]publishedTable // nil until a group needs it
 }
 
@@ -25,15 +26,15 @@ type publishedTable struct {
 func (r *pipelineRebuilder) tablesOf(topic string) []publishedTable {
 	if r.byTopic == nil {
 		r.byTopic = map[string][]publishedTable{}
-		for i := range r.collector.Pipelines {
-			r.addTables(&r.collector.Pipelines[i])
+		for i := range r.pipelines {
+			r.addTables(&r.pipelines[i])
 		}
 	}
 	return r.byTopic[topic]
 }
 
 func (r *pipelineRebuilder) addTables(p *supervisor.Pipeline) {
-	covered := slicesx.WithoutFunc(cluster.PipelineState(r.collector.Peers, p.Name).Covered, source.Coverage.IsDropped)
+	covered := slicesx.WithoutFunc(cluster.PipelineState(r.peers, p.Name).Covered, source.Coverage.IsDropped)
 	names := source.TablesOf(covered)
 	isCaptured := slicesx.Set(names)
 

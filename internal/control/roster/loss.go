@@ -1,4 +1,4 @@
-package status
+package roster
 
 import (
 	"github.com/kafkasync/kafkasync/internal/control/api"

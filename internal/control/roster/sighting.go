@@ -1,4 +1,4 @@
-package status
+package roster
 
 import (
 	"cmp"
@@ -21,7 +21,7 @@ type sighting struct {
 	firstActive time.Time
 	wasRunning  bool // at the poll before
 
-	progress  consumerProgress
+	progress  Progress
 	positions map[string]positions     // by topic
 	losses    map[string]api.LossCause // by topic, since the poll before
 
@@ -49,7 +49,7 @@ func (s *sighting) next(g *kafka.Group, backfills [][]backfill.Backfill, now tim
 		active:      g.Running || !slices.EqualFunc(before.group.Topics, g.Topics, sameOffsets),
 		firstActive: before.firstActive,
 		wasRunning:  s != nil && s.group.Running,
-		progress:    before.progress.update([]kafka.Group{*g}, now),
+		progress:    before.progress.Update([]kafka.Group{*g}, now),
 		repairing:   map[string]bool{},
 		positions:   make(map[string]positions, len(g.Topics)),
 		losses:      map[string]api.LossCause{},

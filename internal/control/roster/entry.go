@@ -1,4 +1,4 @@
-package status
+package roster
 
 import (
 	"cmp"
@@ -12,20 +12,20 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// rosterEntry is stored as JSON. It holds no offsets, so a healthy group causes no writes.
+// entry is stored as JSON. It holds no offsets, so a healthy group causes no writes.
 //
 // The three times sum up the topics. A stored entry without topics stands for whichever topics its
 // group is found to have.
-type rosterEntry struct {
+type entry struct {
 	Expired  time.Time `json:"expired,omitzero"`  // when the report began
 	Returned time.Time `json:"returned,omitzero"` // since when it can read all lost topics again
 	Retired  time.Time `json:"retired,omitzero"`  // when 'consumer forget' ran; cleared by later activity
 
-	Topics map[string]rosterTopic `json:"topics,omitempty"`
+	Topics map[string]topicEntry `json:"topics,omitempty"`
 }
 
-// rosterTopic is a topic that a group reads.
-type rosterTopic struct {
+// topicEntry is a topic that a group reads.
+type topicEntry struct {
 	Loss     api.LossCause `json:"loss,omitempty"` // "" unless the group awaits a resend
 	Lost     time.Time     `json:"lost,omitzero"`  // when the last loss was found
 	Returned time.Time     `json:"returned,omitzero"`
@@ -41,14 +41,14 @@ type rosterTopic struct {
 	RebuildSince time.Time    `json:"rebuild_since,omitzero"` // when it reached that state
 }
 
-func (t *rosterTopic) clearLoss() {
+func (t *topicEntry) clearLoss() {
 	t.Loss = ""
 	t.Lost = time.Time{}
 	t.Returned = time.Time{}
 }
 
 // lose records a loss, unless it continues the one that the group has not returned from.
-func (t *rosterTopic) lose(cause api.LossCause, now time.Time) {
+func (t *topicEntry) lose(cause api.LossCause, now time.Time) {
 	if t.Loss == cause && t.Returned.IsZero() {
 		return
 	}
@@ -63,7 +63,7 @@ func (t *rosterTopic) lose(cause api.LossCause, now time.Time) {
 
 // observeReports records the loss that the group itself has reported since the last poll, if any.
 // The polls miss one that happens before they know the group, or while the leader changes.
-func (t *rosterTopic) observeReports(polled *kafka.GroupTopic, now time.Time) {
+func (t *topicEntry) observeReports(polled *kafka.GroupTopic, now time.Time) {
 	var newAt, lostTo int64
 	for _, r := range polled.Reports {
 		newAt += r.NewAt
@@ -84,7 +84,7 @@ func (t *rosterTopic) observeReports(polled *kafka.GroupTopic, now time.Time) {
 }
 
 // observe compares the topic with a poll in which the group has offsets for it.
-func (t *rosterTopic) observe(s *sighting, polled *kafka.GroupTopic, now time.Time) {
+func (t *topicEntry) observe(s *sighting, polled *kafka.GroupTopic, now time.Time) {
 	deleted := countDeleted(polled)
 	if cause := s.losses[polled.Topic]; cause != "" {
 		t.lose(cause, now)
@@ -115,7 +115,7 @@ func (t *rosterTopic) observe(s *sighting, polled *kafka.GroupTopic, now time.Ti
 }
 
 // isRepairedBy reports whether the consumer is sure to read a resend that covers its loss.
-func (t *rosterTopic) isRepairedBy(r resend) bool {
+func (t *topicEntry) isRepairedBy(r resend) bool {
 	isRead := !t.Returned.IsZero() && r.began.After(t.Returned.Add(-pollSlack))
 
 	// A recreated topic takes the offsets with it. Its gap may be repaired before a poll shows that.
@@ -124,13 +124,13 @@ func (t *rosterTopic) isRepairedBy(r resend) bool {
 
 // addTopics remembers the group's new topics, as long as there is room. It returns the room left,
 // which is negative if a topic did not fit.
-func (e *rosterEntry) addTopics(polled []kafka.GroupTopic, room int) int {
-	var template rosterTopic
+func (e *entry) addTopics(polled []kafka.GroupTopic, room int) int {
+	var template topicEntry
 	if len(e.Topics) == 0 && !e.Expired.IsZero() {
-		template = rosterTopic{Loss: api.OffsetsGone, Lost: e.Expired, Returned: e.Returned}
+		template = topicEntry{Loss: api.OffsetsGone, Lost: e.Expired, Returned: e.Returned}
 	}
 	if e.Topics == nil {
-		e.Topics = map[string]rosterTopic{}
+		e.Topics = map[string]topicEntry{}
 	}
 
 	for i := range polled {
@@ -147,7 +147,7 @@ func (e *rosterEntry) addTopics(polled []kafka.GroupTopic, room int) int {
 }
 
 // observe compares the entry's topics with a poll. s is nil if the group has no offsets for any.
-func (e *rosterEntry) observe(s *sighting, published map[string]bool, now time.Time) {
+func (e *entry) observe(s *sighting, published map[string]bool, now time.Time) {
 	for name, t := range e.Topics {
 		switch polled := s.topic(name); {
 		case polled != nil && polled.Outdated:
@@ -169,7 +169,7 @@ func (e *rosterEntry) observe(s *sighting, published map[string]bool, now time.T
 }
 
 // advanceRebuilds follows observe, for a group that has offsets.
-func (e *rosterEntry) advanceRebuilds(s *sighting, with rebuilder, now time.Time) {
+func (e *entry) advanceRebuilds(s *sighting, with rebuilder, now time.Time) {
 	for name, t := range e.Topics {
 		if polled := s.topic(name); polled != nil && !polled.Outdated {
 			t.advanceRebuild(s, name, with, now)
@@ -180,15 +180,15 @@ func (e *rosterEntry) advanceRebuilds(s *sighting, with rebuilder, now time.Time
 }
 
 // retire ends the report, and prevents new ones until the group is in use again.
-func (e *rosterEntry) retire(at time.Time) {
-	*e = rosterEntry{Retired: at, Topics: e.Topics}
+func (e *entry) retire(at time.Time) {
+	*e = entry{Retired: at, Topics: e.Topics}
 	for name, t := range e.Topics {
-		e.Topics[name] = rosterTopic{Deleted: t.Deleted, NewAt: t.NewAt, LostTo: t.LostTo}
+		e.Topics[name] = topicEntry{Deleted: t.Deleted, NewAt: t.NewAt, LostTo: t.LostTo}
 	}
 }
 
 // sumUp derives Expired and Returned from the topics.
-func (e *rosterEntry) sumUp(now time.Time) {
+func (e *entry) sumUp(now time.Time) {
 	lost := e.lostTopics()
 	isAway := func(name string) bool { return e.Topics[name].Returned.IsZero() }
 
@@ -205,14 +205,14 @@ func (e *rosterEntry) sumUp(now time.Time) {
 	}
 }
 
-func (e *rosterEntry) lostTopics() []string {
+func (e *entry) lostTopics() []string {
 	names := slices.Sorted(maps.Keys(e.Topics))
 	return slices.DeleteFunc(names, func(name string) bool { return e.Topics[name].Loss == "" })
 }
 
 // report describes an entry whose Expired is set. Of several causes, it names one that still keeps
 // the consumer from reading.
-func (e *rosterEntry) report(groupName string) api.ExpiredConsumer {
+func (e *entry) report(groupName string) api.ExpiredConsumer {
 	report := api.ExpiredConsumer{Group: groupName, Since: e.Expired, Returned: !e.Returned.IsZero(), Cause: api.OffsetsGone, Topics: e.lostTopics()}
 
 	isRebuilding := func(name string) bool { return new(e.Topics[name]).isRebuilding() }

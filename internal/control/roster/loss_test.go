@@ -1,4 +1,4 @@
-package status
+package roster
 
 import (
 	"slices"
@@ -43,7 +43,7 @@ func indexerGroup(running bool, partitions ...offsets) kafka.Group {
 }
 
 // resend finishes a rebuild of the topics that begins now.
-func (f *rosterFixture) resend(group string, topics ...string) {
+func (f *fixture) resend(group string, topics ...string) {
 	f.t.Helper()
 	for _, topic := range topics {
 		f.backfills = append(f.backfills, backfill.Backfill{
@@ -135,12 +135,12 @@ func TestRoster_ReportsEachWayToLoseUnreadMessage(t *testing.T) {
 		{"a partition has no leader", polls{indexerGroup(false, well), leaderless, indexerGroup(false, well)}, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			withRoster(t, func(f *rosterFixture) {
+			withRoster(t, func(f *fixture) {
 				for _, g := range c.polls {
 					f.poll(time.Minute, g)
 				}
 
-				got := f.roster.expired()
+				got := f.roster.Expired()
 				switch {
 				case c.want == "" && len(got) > 0:
 					t.Errorf("got %+v, want no report", got)
@@ -154,7 +154,7 @@ func TestRoster_ReportsEachWayToLoseUnreadMessage(t *testing.T) {
 }
 
 func TestRoster_ReportsTopicUntilItIsReadAndResent(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
 		f.changeLeader()
 		f.poll(time.Minute, indexerGroup(true))
@@ -171,7 +171,7 @@ func TestRoster_ReportsTopicUntilItIsReadAndResent(t *testing.T) {
 }
 
 func TestRoster_ReportsGroupThatIsLeftWithForeignTopics(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
 
 		f.others.Missing = map[string]bool{"indexer": true}
@@ -181,7 +181,7 @@ func TestRoster_ReportsGroupThatIsLeftWithForeignTopics(t *testing.T) {
 }
 
 func TestRoster_IgnoresTopicThatIsNoLongerPublished(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
 
 		delete(f.published, "b")
@@ -191,7 +191,7 @@ func TestRoster_IgnoresTopicThatIsNoLongerPublished(t *testing.T) {
 }
 
 func TestRoster_KeepsLossOfUnpublishedTopicUntilItsTableIsGone(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
 		f.poll(time.Minute, indexerGroup(true))
 
@@ -211,7 +211,7 @@ func TestRoster_KeepsLossOfUnpublishedTopicUntilItsTableIsGone(t *testing.T) {
 }
 
 func TestRoster_ForgetsDroppedTopicOfRunningGroup(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
 		f.poll(time.Minute, indexerGroup(true))
 
@@ -223,7 +223,7 @@ func TestRoster_ForgetsDroppedTopicOfRunningGroup(t *testing.T) {
 
 // librdkafka commits an offset only once the partition has delivered another message.
 func TestRoster_ReportsDeletedMessagesOnce(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		stale := offsets{7, 5, 7}
 
 		f.poll(time.Minute, indexerGroup(true, stale, stale)) // its members read only the topic a
@@ -244,7 +244,7 @@ func TestRoster_ReportsDeletedMessagesOnce(t *testing.T) {
 }
 
 func TestRoster_IgnoresResendThatPrecedesSkip(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
 		f.resend("indexer", "b")
 
@@ -254,21 +254,21 @@ func TestRoster_IgnoresResendThatPrecedesSkip(t *testing.T) {
 }
 
 func TestRoster_TakesRepairOfRecreatedTopicForRebuild(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 5}))
 
 		gaps := []source.Gap{{Table: "public.b", Cause: "topic b was deleted and recreated"}}
 		f.backfills = []backfill.Backfill{{
 			Topic: "b", Why: backfill.GapRepair, Gaps: gaps, State: backfill.Done, Began: time.Now(),
 		}}
-		f.poll(consumersEvery, indexerGroup(true))
-		f.poll(consumersEvery, indexerGroup(true, offsets{0, 3, 3}))
+		f.poll(PollEvery, indexerGroup(true))
+		f.poll(PollEvery, indexerGroup(true, offsets{0, 3, 3}))
 		f.expectReport("")
 	})
 }
 
 func TestRoster_KeepsPositionsOfUnansweredGroup(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
 
 		f.others.Unanswered = []string{"indexer"}
@@ -281,7 +281,7 @@ func TestRoster_KeepsPositionsOfUnansweredGroup(t *testing.T) {
 }
 
 func TestRoster_IgnoresLossesOfThrowawayGroup(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		g := indexerGroup(false, offsets{6, 5, 9})
 		g.Name = "console-consumer-4711"
 
@@ -291,9 +291,9 @@ func TestRoster_IgnoresLossesOfThrowawayGroup(t *testing.T) {
 }
 
 func TestRoster_IsNotWrittenWhileGroupReads(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		for at := range int64(100) {
-			f.poll(consumersEvery, indexerGroup(true, offsets{at, at + 5, at + 9}))
+			f.poll(PollEvery, indexerGroup(true, offsets{at, at + 5, at + 9}))
 		}
 
 		if f.writes != 1 {

@@ -1,4 +1,4 @@
-package status
+package roster
 
 import (
 	"cmp"
@@ -13,32 +13,39 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// groupPoll is the result of one poll of the consumer groups.
-type groupPoll struct {
+// Poll is the result of one poll of the consumer groups.
+type Poll struct {
 	kafka.GroupListing
 
-	topics    map[string]bool       // those that tables are published to
-	gone      map[string]bool       // those of dropped tables; others may still be published to them
-	backfills [][]backfill.Backfill // of each pipeline
-	rebuilder rebuilder
+	Published map[string]bool       // the topics that tables are published to
+	Gone      map[string]bool       // those of dropped tables; others may still be published to them
+	Backfills [][]backfill.Backfill // of each pipeline
 }
 
-// unwatched holds the groups whose losses the roster would miss.
-type unwatched struct {
-	denied       []string // remembered, but hidden by an ACL
-	unremembered int      // the roster has no room for them, or for some of their topics
+// Unwatched holds the groups whose losses the roster would miss.
+type Unwatched struct {
+	Denied       []string // remembered, but hidden by an ACL
+	Unremembered int      // the roster has no room for them, or for some of their topics
 }
+
+// The pace of the polls, on which the roster relies.
+const (
+	PollEvery    = 10 * time.Second
+	PollTimeout  = 10 * time.Second // of each of a poll's three steps
+	MaxPollPause = time.Minute
+)
 
 const (
 	// pollSlack is the longest time between two polls while Kafka answers.
-	pollSlack = consumersMaxPause + 3*consumersTimeout
+	pollSlack = MaxPollPause + 3*PollTimeout
 	// windDown is how long a stopped consumer may still look active: its sessions must time out.
 	windDown = 5 * time.Minute
 )
 
-// update compares the roster with a poll that has expected the remembered groups.
-func (r *Roster) update(ctx context.Context, poll *groupPoll) (left unwatched, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, consumersTimeout)
+// Update compares the roster with a poll that has expected the remembered groups, and starts the
+// rebuilds that are due.
+func (r *Roster) Update(ctx context.Context, poll *Poll) (left Unwatched, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, PollTimeout)
 	defer cancel()
 	now := time.Now().UTC().Truncate(time.Millisecond)
 
@@ -48,29 +55,30 @@ func (r *Roster) update(ctx context.Context, poll *groupPoll) (left unwatched, _
 	}
 	for i := range poll.Groups {
 		g := &poll.Groups[i]
-		seen[g.Name] = r.seen[g.Name].next(g, poll.backfills, now)
+		seen[g.Name] = r.seen[g.Name].next(g, poll.Backfills, now)
 	}
 
-	reported := r.expired()
-	err := r.edit(ctx, func(entries rosterEntries) {
-		entries.forgetLossesOf(func(topic string) bool { return poll.gone[topic] && !poll.topics[topic] })
+	with := r.newRebuilder()
+	reported := r.Expired()
+	err := r.edit(ctx, func(entries entrySet) {
+		entries.forgetLossesOf(func(topic string) bool { return poll.Gone[topic] && !poll.Published[topic] })
 		for name, exists := range poll.Missing {
-			entries.noteMissing(name, exists, r.seen[name], poll.topics, now)
+			entries.noteMissing(name, exists, r.seen[name], poll.Published, now)
 		}
-		left.denied = entries.noteDenied(poll.Denied)
-		left.unremembered = entries.notePresent(poll, seen, now)
+		left.Denied = entries.noteDenied(poll.Denied)
+		left.Unremembered = entries.notePresent(poll, seen, with, now)
 	})
 	if err != nil { // r.seen stays, so that the next poll finds the same losses
-		return unwatched{}, fmt.Errorf("remembering the consumer groups: %w", err)
+		return Unwatched{}, fmt.Errorf("remembering the consumer groups: %w", err)
 	}
 
 	r.seen = seen
 	r.logNewReports(ctx, reported)
-	return left, r.startDueRebuilds(ctx, poll.rebuilder)
+	return left, r.startDueRebuilds(ctx, with)
 }
 
 func (r *Roster) logNewReports(ctx context.Context, before []api.ExpiredConsumer) {
-	for _, c := range r.expired() {
+	for _, c := range r.Expired() {
 		if c.Rebuilding || slices.ContainsFunc(before, func(other api.ExpiredConsumer) bool { return other.Group == c.Group && !other.Rebuilding }) {
 			continue
 		}
@@ -82,7 +90,7 @@ func (r *Roster) logNewReports(ctx context.Context, before []api.ExpiredConsumer
 
 // forgetLossesOf ends the reports about some topics, whose tables can no longer be resent. The
 // topics then leave their entries like any that are not published.
-func (entries rosterEntries) forgetLossesOf(isGone func(topic string) bool) {
+func (entries entrySet) forgetLossesOf(isGone func(topic string) bool) {
 	for _, e := range entries {
 		for name, t := range e.Topics {
 			if isGone(name) {
@@ -95,7 +103,7 @@ func (entries rosterEntries) forgetLossesOf(isGone func(topic string) bool) {
 
 // noteMissing updates the entry of a group without offsets for any published topic. exists says
 // whether the group has members or other offsets. last may be nil.
-func (entries rosterEntries) noteMissing(name string, exists bool, last *sighting, published map[string]bool, now time.Time) {
+func (entries entrySet) noteMissing(name string, exists bool, last *sighting, published map[string]bool, now time.Time) {
 	e, known := entries[name]
 	if !known {
 		return
@@ -103,11 +111,11 @@ func (entries rosterEntries) noteMissing(name string, exists bool, last *sightin
 
 	switch {
 	case e.Expired.IsZero() && !exists && last.wasJustActive(now):
-		e = rosterEntry{}
+		e = entry{}
 	case len(e.Topics) > 0:
 		e.observe(nil, published, now)
 	case !e.Expired.IsZero() || e.Retired.IsZero() && !exists: // its topics are not known
-		e = rosterEntry{Expired: cmp.Or(e.Expired, now)}
+		e = entry{Expired: cmp.Or(e.Expired, now)}
 	}
 
 	entries[name] = e
@@ -118,7 +126,7 @@ func (entries rosterEntries) noteMissing(name string, exists bool, last *sightin
 
 // noteDenied removes the retired groups among those that an ACL hides, and returns the remembered
 // ones that are left, sorted by name.
-func (entries rosterEntries) noteDenied(names []string) (denied []string) {
+func (entries entrySet) noteDenied(names []string) (denied []string) {
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		switch e, known := entries[name]; {
 		case !e.Retired.IsZero():
@@ -132,8 +140,8 @@ func (entries rosterEntries) noteDenied(names []string) (denied []string) {
 
 // notePresent updates the entries of the groups that have offsets. It returns how many of those
 // groups did not fit.
-func (entries rosterEntries) notePresent(poll *groupPoll, seen map[string]*sighting, now time.Time) (unremembered int) {
-	room := maxRosterTopics
+func (entries entrySet) notePresent(poll *Poll, seen map[string]*sighting, with rebuilder, now time.Time) (unremembered int) {
+	room := maxTopics
 	for _, e := range entries {
 		room -= len(e.Topics)
 	}
@@ -144,7 +152,7 @@ func (entries rosterEntries) notePresent(poll *groupPoll, seen map[string]*sight
 		if !known && !s.isLasting() {
 			continue
 		}
-		if !known && len(entries) >= maxRoster {
+		if !known && len(entries) >= maxGroups {
 			unremembered++
 			continue
 		}
@@ -152,8 +160,8 @@ func (entries rosterEntries) notePresent(poll *groupPoll, seen map[string]*sight
 		if room = e.addTopics(s.group.Topics, max(0, room)); room < 0 {
 			unremembered++
 		}
-		e.observe(s, poll.topics, now)
-		e.advanceRebuilds(s, poll.rebuilder, now)
+		e.observe(s, poll.Published, now)
+		e.advanceRebuilds(s, with, now)
 		if s.active && now.Sub(e.Retired) > windDown {
 			e.Retired = time.Time{}
 		}

@@ -1,4 +1,4 @@
-package status
+package roster
 
 import (
 	"context"
@@ -20,8 +20,8 @@ import (
 // The commit metadata of package consumer.
 const fromEarliest, fromLatest = "1 id 3 0", "1 id 3 946684800000"
 
-// rosterFixture is the Raft state and the Kafka of a Roster.
-type rosterFixture struct {
+// fixture is the Raft state and the Kafka of a Roster.
+type fixture struct {
 	t      *testing.T
 	roster *Roster
 
@@ -38,25 +38,27 @@ type rosterFixture struct {
 	rebuilt     []string // the topics of the automatic rebuilds
 	rebuildErr  error
 
-	unwatched unwatched // according to the last poll
+	unwatched Unwatched // according to the last poll
 }
 
-func withRoster(t *testing.T, test func(f *rosterFixture)) {
+func withRoster(t *testing.T, test func(f *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		f := &rosterFixture{t: t, published: map[string]bool{"a": true, "b": true}}
+		f := &fixture{t: t, published: map[string]bool{"a": true, "b": true}}
 		f.changeLeader()
 		test(f)
 	})
 }
 
-func (f *rosterFixture) changeLeader() { f.roster = NewRoster(f, slog.New(slog.DiscardHandler)) }
+func (f *fixture) changeLeader() {
+	f.roster = &Roster{store: f, newRebuilder: func() rebuilder { return f }, log: slog.New(slog.DiscardHandler)}
+}
 
-func (*rosterFixture) ConfirmLeadership(context.Context) error { return nil }
+func (*fixture) ConfirmLeadership(context.Context) error { return nil }
 
-func (f *rosterFixture) Consumers() string { return f.stored }
+func (f *fixture) Consumers() string { return f.stored }
 
-func (f *rosterFixture) SaveConsumers(_ context.Context, encoded string) error {
+func (f *fixture) SaveConsumers(_ context.Context, encoded string) error {
 	f.stored = encoded
 	f.writes++
 	return nil
@@ -79,28 +81,27 @@ func topicOf(name, metadata string) kafka.GroupTopic {
 }
 
 // poll lets Kafka list the groups for a time.
-func (f *rosterFixture) poll(d time.Duration, groups ...kafka.Group) {
+func (f *fixture) poll(d time.Duration, groups ...kafka.Group) {
 	f.t.Helper()
 	f.listed = groups
 
-	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(consumersEvery) {
-		poll := &groupPoll{GroupListing: f.list(), topics: f.published, backfills: [][]backfill.Backfill{f.backfills}, rebuilder: f}
-		poll.gone = f.gone
+	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(PollEvery) {
+		poll := &Poll{GroupListing: f.list(), Published: f.published, Gone: f.gone, Backfills: [][]backfill.Backfill{f.backfills}}
 
 		var err error
-		f.unwatched, err = f.roster.update(f.t.Context(), poll)
+		f.unwatched, err = f.roster.Update(f.t.Context(), poll)
 		if err != nil {
 			f.t.Fatal(err)
 		}
 	}
 }
 
-func (f *rosterFixture) list() kafka.GroupListing {
+func (f *fixture) list() kafka.GroupListing {
 	listing := f.others
 	listing.Groups = f.listed
 	listing.Missing = map[string]bool{}
 
-	for _, name := range f.roster.names() {
+	for _, name := range f.roster.Names() {
 		isListed := slices.ContainsFunc(f.listed, func(g kafka.Group) bool { return g.Name == name })
 		if !isListed && !slices.Contains(listing.Denied, name) && !slices.Contains(listing.Unanswered, name) {
 			listing.Missing[name] = f.others.Missing[name]
@@ -110,25 +111,25 @@ func (f *rosterFixture) list() kafka.GroupListing {
 }
 
 // expire lets a group run for a time, stop, and lose its offsets.
-func (f *rosterFixture) expire(name, metadata string, runs time.Duration) {
+func (f *fixture) expire(name, metadata string, runs time.Duration) {
 	f.t.Helper()
 	f.poll(runs, groupOf(name, metadata, true))
 	f.poll(time.Minute, groupOf(name, metadata, false))
 	f.poll(time.Minute)
 }
 
-func (f *rosterFixture) forgetIndexer() {
+func (f *fixture) forgetIndexer() {
 	f.t.Helper()
 	if _, err := f.roster.Forget(f.t.Context(), "indexer"); err != nil {
 		f.t.Fatal(err)
 	}
 }
 
-func (f *rosterFixture) expectReport(want string) {
+func (f *fixture) expectReport(want string) {
 	f.t.Helper()
 
 	var got []string
-	for _, c := range f.roster.expired() {
+	for _, c := range f.roster.Expired() {
 		got = append(got, c.Group+map[bool]string{true: " returned"}[c.Returned])
 	}
 	if got := strings.Join(got, ", "); got != want {
@@ -158,7 +159,7 @@ func TestRoster_ReportsOnlyLastingGroups(t *testing.T) {
 		{"\xff", fromEarliest, time.Second, false},
 		{strings.Repeat("x", maxGroupName+1), fromEarliest, time.Second, false},
 	} {
-		withRoster(t, func(f *rosterFixture) {
+		withRoster(t, func(f *fixture) {
 			f.expire(c.name, c.metadata, c.runs)
 			f.expectReport(map[bool]string{true: c.name}[c.reported])
 		})
@@ -166,7 +167,7 @@ func TestRoster_ReportsOnlyLastingGroups(t *testing.T) {
 }
 
 func TestRoster_RemembersGroupThatCommitsWithoutMembers(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		for run := range int64(3) {
 			nightly := groupOf("nightly", "", false)
 			nightly.Topics[0].Done = run
@@ -179,7 +180,7 @@ func TestRoster_RemembersGroupThatCommitsWithoutMembers(t *testing.T) {
 }
 
 func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		running := groupOf("indexer", fromEarliest, true)
 		resend := func(topic string, edit func(*backfill.Backfill)) {
 			b := backfill.Backfill{
@@ -224,7 +225,7 @@ func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
 }
 
 func TestRoster_ForgetEndsOrPreventsReport(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		running := groupOf("indexer", fromEarliest, true)
 
 		f.expire("indexer", fromEarliest, time.Minute)
@@ -251,7 +252,7 @@ func TestRoster_ForgetEndsOrPreventsReport(t *testing.T) {
 }
 
 func TestRoster_TakesUnlistedGroupForExpiredOnlyWithProof(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, false))
 
 		f.others = kafka.GroupListing{Unanswered: []string{"indexer"}}
@@ -269,25 +270,25 @@ func TestRoster_TakesUnlistedGroupForExpiredOnlyWithProof(t *testing.T) {
 }
 
 func TestRoster_NamesDeniedGroupUntilItIsForgotten(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, groupOf("indexer", fromEarliest, true))
 
 		f.others.Denied = []string{"trial", "indexer"}
 		f.poll(time.Minute)
-		if want := []string{"indexer"}; !slices.Equal(f.unwatched.denied, want) {
-			t.Errorf("got the denied groups %q, want %q", f.unwatched.denied, want)
+		if want := []string{"indexer"}; !slices.Equal(f.unwatched.Denied, want) {
+			t.Errorf("got the denied groups %q, want %q", f.unwatched.Denied, want)
 		}
 
 		f.forgetIndexer()
 		f.poll(time.Minute)
-		if len(f.unwatched.denied) > 0 || len(f.roster.names()) > 0 {
-			t.Errorf("got %q denied and %q remembered, want none", f.unwatched.denied, f.roster.names())
+		if len(f.unwatched.Denied) > 0 || len(f.roster.Names()) > 0 {
+			t.Errorf("got %q denied and %q remembered, want none", f.unwatched.Denied, f.roster.Names())
 		}
 	})
 }
 
 func TestRoster_IgnoresGroupThatIsDeletedAsItStops(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		running := groupOf("indexer", fromEarliest, true)
 
 		f.poll(time.Minute, running)
@@ -302,43 +303,43 @@ func TestRoster_IgnoresGroupThatIsDeletedAsItStops(t *testing.T) {
 }
 
 func TestRoster_IsBoundedAndWrittenOnlyForChanges(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.stored = "corrupt"
 
 		var groups []kafka.Group
-		for i := range maxRoster + 5 {
+		for i := range maxGroups + 5 {
 			groups = append(groups, groupOf(fmt.Sprint("group", i), fromEarliest, true))
 		}
 		f.poll(time.Minute, groups...)
 
-		if got := len(f.roster.load()); got != maxRoster || f.writes != 1 {
-			t.Errorf("got %d groups after %d writes, want %d after 1", got, f.writes, maxRoster)
+		if got := len(f.roster.load()); got != maxGroups || f.writes != 1 {
+			t.Errorf("got %d groups after %d writes, want %d after 1", got, f.writes, maxGroups)
 		}
-		if f.unwatched.unremembered != 5 {
-			t.Errorf("got %d groups that did not fit, want 5", f.unwatched.unremembered)
+		if f.unwatched.Unremembered != 5 {
+			t.Errorf("got %d groups that did not fit, want 5", f.unwatched.Unremembered)
 		}
 	})
 }
 
 func TestRoster_BoundsItsTopics(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		wide := kafka.Group{Name: "indexer"}
-		for i := range maxRosterTopics + 1 {
+		for i := range maxTopics + 1 {
 			name := fmt.Sprintf("t%06d", i)
 			f.published[name] = true
 			wide.Topics = append(wide.Topics, topicOf(name, fromEarliest))
 		}
-		f.poll(consumersEvery, wide)
+		f.poll(PollEvery, wide)
 
-		if got := len(f.roster.load()["indexer"].Topics); got != maxRosterTopics || f.unwatched.unremembered != 1 {
+		if got := len(f.roster.load()["indexer"].Topics); got != maxTopics || f.unwatched.Unremembered != 1 {
 			t.Errorf("got %d topics, and %d groups that did not fit, want %d and 1",
-				got, f.unwatched.unremembered, maxRosterTopics)
+				got, f.unwatched.Unremembered, maxTopics)
 		}
 	})
 }
 
 func TestRoster_ContinuesEntriesWithoutTopics(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.stored = `{"away":{"expired":"1999-12-01T00:00:00Z"},"back":{"expired":"1999-12-01T00:00:00Z","returned":"1999-12-02T00:00:00Z"},` +
 			`"gone":{},"moved":{},"retired":{"retired":"1999-12-01T00:00:00Z"},"well":{}}`
 		f.others.Missing = map[string]bool{"moved": true}
@@ -349,7 +350,7 @@ func TestRoster_ContinuesEntriesWithoutTopics(t *testing.T) {
 
 		f.resend("back", "a", "b")
 		f.expectReport("away, gone")
-		if got, want := f.roster.names(), []string{"away", "back", "gone", "well"}; !slices.Equal(got, want) {
+		if got, want := f.roster.Names(), []string{"away", "back", "gone", "well"}; !slices.Equal(got, want) {
 			t.Errorf("got the groups %q, want %q", got, want)
 		}
 	})

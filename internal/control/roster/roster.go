@@ -1,4 +1,10 @@
-package status
+// Package roster remembers the consumer groups, finds those that have lost messages, and rebuilds
+// them: it has all rows of their topics sent to them again.
+//
+// The leader polls the groups, and passes each result to Roster.Update (update.go). sighting.go and
+// loss.go compare a poll with the one before, entry.go is what Raft stores of a group, rebuild.go
+// decides when a rebuild is due, and rebuilder.go starts its backfills.
+package roster
 
 import (
 	"bytes"
@@ -11,17 +17,18 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // The bounds of the roster in Raft. Further groups and topics are not remembered.
 const (
-	maxRoster       = 1000
-	maxRosterTopics = 20_000 // of all groups together
+	maxGroups = 1000
+	maxTopics = 20_000 // of all groups together
 )
 
-// RosterStore keeps the roster in the cluster. It is implemented by *raftstate.Node.
-type RosterStore interface {
+// Store keeps the roster in the cluster. It is implemented by *raftstate.Node.
+type Store interface {
 	ConfirmLeadership(ctx context.Context) error
 	Consumers() string
 	SaveConsumers(ctx context.Context, encoded string) error
@@ -32,31 +39,33 @@ type RosterStore interface {
 // the messages, and most clients then skip ahead in silence. Once such a group runs, the Roster has
 // all rows resent to it.
 type Roster struct {
-	store RosterStore
-	log   *slog.Logger
+	store        Store
+	newRebuilder func() rebuilder // for one poll
+	log          *slog.Logger
 
 	editing wait.Mutex
 	seen    map[string]*sighting // the groups of the last poll; only the polling goroutine uses it
 }
 
-type rosterEntries map[string]rosterEntry
+type entrySet map[string]entry
 
-// NewRoster returns a Roster, which a Collector keeps up to date.
-func NewRoster(store RosterStore, log *slog.Logger) *Roster {
-	return &Roster{store: store, log: log}
+// New returns the Roster of the groups that read the topics of some pipelines.
+func New(store Store, peers cluster.Peers, pipelines supervisor.Pipelines, log *slog.Logger) *Roster {
+	newRebuilder := func() rebuilder { return &pipelineRebuilder{peers: peers, pipelines: pipelines} }
+	return &Roster{store: store, newRebuilder: newRebuilder, log: log}
 }
 
 // load returns the stored entries. A corrupt value counts as empty, and later polls refill it.
-func (r *Roster) load() rosterEntries {
-	entries := rosterEntries{}
+func (r *Roster) load() entrySet {
+	entries := entrySet{}
 	if json.Unmarshal([]byte(r.store.Consumers()), &entries) != nil || entries == nil {
-		return rosterEntries{}
+		return entrySet{}
 	}
 	return entries
 }
 
 // edit changes the stored entries.
-func (r *Roster) edit(ctx context.Context, change func(rosterEntries)) error {
+func (r *Roster) edit(ctx context.Context, change func(entrySet)) error {
 	r.editing.Lock()
 	defer r.editing.Unlock()
 
@@ -83,10 +92,15 @@ func (r *Roster) edit(ctx context.Context, change func(rosterEntries)) error {
 	return r.store.SaveConsumers(ctx, string(after))
 }
 
-// names returns the remembered groups.
-func (r *Roster) names() []string { return slices.Sorted(maps.Keys(r.load())) }
+// Names returns the remembered groups.
+func (r *Roster) Names() []string { return slices.Sorted(maps.Keys(r.load())) }
 
-func (r *Roster) expired() (found []api.ExpiredConsumer) {
+// EndTerm forgets the last poll when this node stops leading. Offsets from one term must not be
+// compared with those of a later one, because the consumers read on in between.
+func (r *Roster) EndTerm() { r.seen = nil }
+
+// Expired returns the groups that have lost offsets or unread messages, sorted by name.
+func (r *Roster) Expired() (found []api.ExpiredConsumer) {
 	entries := r.load()
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		if e := entries[name]; !e.Expired.IsZero() {
@@ -99,8 +113,8 @@ func (r *Roster) expired() (found []api.ExpiredConsumer) {
 // Forget implements 'consumer forget'.
 func (r *Roster) Forget(ctx context.Context, name string) (api.Result, error) {
 	known := false
-	err := r.edit(ctx, func(entries rosterEntries) {
-		var e rosterEntry
+	err := r.edit(ctx, func(entries entrySet) {
+		var e entry
 		if e, known = entries[name]; known {
 			e.retire(time.Now().UTC())
 			entries[name] = e

@@ -1,4 +1,4 @@
-package status
+package roster
 
 import (
 	"context"
@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func (f *rosterFixture) canRebuild(string) bool { return f.rebuildsAll }
+func (f *fixture) canRebuild(string) bool { return f.rebuildsAll }
 
-func (f *rosterFixture) rebuild(_ context.Context, name string, topics []string) error {
+func (f *fixture) rebuild(_ context.Context, name string, topics []string) error {
 	if f.rebuildErr != nil {
 		return f.rebuildErr
 	}
@@ -27,26 +27,26 @@ func (f *rosterFixture) rebuild(_ context.Context, name string, topics []string)
 	return nil
 }
 
-func withRebuilds(t *testing.T, test func(f *rosterFixture)) {
+func withRebuilds(t *testing.T, test func(f *fixture)) {
 	t.Helper()
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.rebuildsAll = true
 		test(f)
 	})
 }
 
-func (f *rosterFixture) endBackfills(state backfill.State) {
+func (f *fixture) endBackfills(state backfill.State) {
 	for i := range f.backfills {
 		f.backfills[i].State = state
 	}
 }
 
 // expectRebuilds checks how often the topic b was rebuilt, and what is reported now.
-func (f *rosterFixture) expectRebuilds(times int, want string) {
+func (f *fixture) expectRebuilds(times int, want string) {
 	f.t.Helper()
 
 	got := "nothing"
-	for _, c := range f.roster.expired() {
+	for _, c := range f.roster.Expired() {
 		switch {
 		case c.Rebuilding:
 			got = "rebuilding"
@@ -72,9 +72,9 @@ func reporting(g kafka.Group, reports ...group.Report) kafka.Group {
 }
 
 func TestRoster_RebuildsNewGroupOnce(t *testing.T) {
-	withRebuilds(t, func(f *rosterFixture) {
+	withRebuilds(t, func(f *fixture) {
 		started := offsets{50, 50, 50}
-		f.poll(consumersEvery, reporting(indexerGroup(true, started, offsets{50, noCommit, 50}), group.Report{NewAt: 50}))
+		f.poll(PollEvery, reporting(indexerGroup(true, started, offsets{50, noCommit, 50}), group.Report{NewAt: 50}))
 		f.expectRebuilds(1, "rebuilding")
 
 		// A second process reports its partition late.
@@ -92,7 +92,7 @@ func TestRoster_RebuildsNewGroupOnce(t *testing.T) {
 }
 
 func TestRoster_LeavesNewGroupAloneWithoutInitialSnapshots(t *testing.T) {
-	withRoster(t, func(f *rosterFixture) {
+	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, reporting(indexerGroup(true, offsets{50, 50, 50}), group.Report{NewAt: 50}))
 		f.expectRebuilds(0, "nothing")
 
@@ -104,11 +104,11 @@ func TestRoster_LeavesNewGroupAloneWithoutInitialSnapshots(t *testing.T) {
 func TestRoster_RebuildsAnyClientOnceItRuns(t *testing.T) {
 	for name, returned := range map[string]offsets{"it has moved on": {6, 9, 9}, "it commits nothing": {6, 5, 9}} {
 		t.Run(name, func(t *testing.T) {
-			withRebuilds(t, func(f *rosterFixture) {
+			withRebuilds(t, func(f *fixture) {
 				f.poll(10*time.Minute, indexerGroup(false, offsets{6, 5, 9}))
 				f.expectRebuilds(0, "a problem")
 
-				f.poll(2*consumersEvery, indexerGroup(true, returned))
+				f.poll(2*PollEvery, indexerGroup(true, returned))
 				f.expectRebuilds(1, "rebuilding")
 
 				f.endBackfills(backfill.Done)
@@ -120,7 +120,7 @@ func TestRoster_RebuildsAnyClientOnceItRuns(t *testing.T) {
 }
 
 func TestRoster_RebuildsAfterLossThatOnlyTheGroupHasSeen(t *testing.T) {
-	withRebuilds(t, func(f *rosterFixture) {
+	withRebuilds(t, func(f *fixture) {
 		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
 		f.changeLeader()
 		f.poll(time.Minute, reporting(indexerGroup(true, offsets{6, 9, 9}), group.Report{LostTo: 6}))
@@ -140,7 +140,7 @@ func TestRoster_RebuildsAgainOnlyIfLastRebuildWasRead(t *testing.T) {
 		"a loss after it was read": {backfill.Done, offsets{6, 100, 100}, 2, "rebuilding"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRebuilds(t, func(f *rosterFixture) {
+			withRebuilds(t, func(f *fixture) {
 				f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
 				f.poll(time.Minute, indexerGroup(true, offsets{6, 9, 9}))
 
@@ -158,7 +158,7 @@ func TestRoster_RebuildsAgainOnlyIfLastRebuildWasRead(t *testing.T) {
 }
 
 func TestRoster_ReportsCanceledRebuild(t *testing.T) {
-	withRebuilds(t, func(f *rosterFixture) {
+	withRebuilds(t, func(f *fixture) {
 		started := reporting(indexerGroup(true, offsets{50, 50, 50}), group.Report{NewAt: 50})
 		f.poll(time.Minute, started)
 
@@ -169,11 +169,11 @@ func TestRoster_ReportsCanceledRebuild(t *testing.T) {
 }
 
 func TestRoster_NextLeaderStartsRebuildThatIsDue(t *testing.T) {
-	withRebuilds(t, func(f *rosterFixture) {
+	withRebuilds(t, func(f *fixture) {
 		f.listed = []kafka.Group{reporting(indexerGroup(true, offsets{50, 50, 50}), group.Report{NewAt: 50})}
 		f.rebuildErr = errors.New("not the leader")
 
-		_, err := f.roster.update(f.t.Context(), &groupPoll{GroupListing: f.list(), topics: f.published, rebuilder: f})
+		_, err := f.roster.Update(f.t.Context(), &Poll{GroupListing: f.list(), Published: f.published})
 		if !errors.Is(err, f.rebuildErr) {
 			f.t.Fatalf("got %v, want %v", err, f.rebuildErr)
 		}
@@ -186,12 +186,12 @@ func TestRoster_NextLeaderStartsRebuildThatIsDue(t *testing.T) {
 }
 
 func TestRoster_ForgetDeclinesRebuild(t *testing.T) {
-	withRebuilds(t, func(f *rosterFixture) {
+	withRebuilds(t, func(f *fixture) {
 		f.poll(time.Minute, indexerGroup(false, offsets{6, 5, 9}))
 		f.forgetIndexer()
 		f.poll(10*time.Minute, f.listed...)
 
-		f.poll(consumersEvery, indexerGroup(true, offsets{6, 5, 9}))
+		f.poll(PollEvery, indexerGroup(true, offsets{6, 5, 9}))
 		f.poll(10*time.Minute, reporting(indexerGroup(true, offsets{6, 9, 9}), group.Report{LostTo: 6}))
 		f.expectRebuilds(0, "nothing")
 	})
@@ -208,9 +208,9 @@ func TestRoster_ExpiredOffsetsNeedNoRebuild(t *testing.T) {
 		"if all groups get the rows anyway": {backfills: []backfill.Backfill{repair}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			withRebuilds(t, func(f *rosterFixture) {
+			withRebuilds(t, func(f *fixture) {
 				f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
-				f.poll(consumersEvery, indexerGroup(true))
+				f.poll(PollEvery, indexerGroup(true))
 				f.expectRebuilds(0, "a problem")
 
 				f.backfills = tt.backfills
