@@ -106,12 +106,18 @@ func (l *Lease) SequenceNumberLimit() int64 {
 // Commit returns once a quorum has stored p. Committing the last position again
 // does nothing. After an error p may or may not have been stored.
 func (l *Lease) Commit(ctx context.Context, p source.Position) error {
+	return l.CommitWithRowCounts(ctx, p, nil)
+}
+
+// CommitWithRowCounts is Commit that also stores how many rows some tables have at p. A count that
+// missed changes have frozen stays as it is.
+func (l *Lease) CommitWithRowCounts(ctx context.Context, p source.Position, rows map[string]int64) error {
 	if p == "" {
 		return errors.New("an empty WAL or binlog position cannot be committed")
 	}
 
 	l.mu.Lock()
-	if p == l.position && l.lastStartedCommit == l.lastStoredCommit {
+	if p == l.position && l.lastStartedCommit == l.lastStoredCommit && len(rows) == 0 {
 		l.mu.Unlock()
 		return nil
 	}
@@ -122,6 +128,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 		N:        l.lastStartedCommit,
 		Position: p,
 		Intact:   joinStateAndOldPosition(l.sourceState, l.history.recordPosition(p, time.Now())),
+		Rows:     rows,
 	}
 	l.mu.Unlock()
 

@@ -31,6 +31,7 @@ const (
 	kindUpdateTopicOffsets
 	kindPutPatch
 	kindCapturedTablesPatch
+	kindSetRowCounts
 )
 
 // versions returns the oldest version that Decode reads for commands of kind k, and the version
@@ -38,7 +39,7 @@ const (
 func (k kind) versions() (oldest, current byte) {
 	switch k {
 	case kindCommit:
-		return 2, 2
+		return 2, 3 // version 2 has no row counts
 	case kindSetCapturedTables, kindBackfill:
 		return 1, 2 // in version 1, a gap has no kind
 	default:
@@ -68,6 +69,7 @@ type Commit struct {
 	Epoch, N uint64
 	Position source.Position
 	Intact   source.Position
+	Rows     map[string]int64 // by table, the row counts that have changed; see RowCountsBucket
 }
 
 // ReserveSequenceNumbers is the command that increases the upper limit of the message sequence
@@ -160,7 +162,20 @@ func (c Commit) appendEncodedFields(b []byte) []byte {
 	b = codec.PutUint(b, c.Epoch)
 	b = codec.PutUint(b, c.N)
 	b = codec.PutString(b, string(c.Position))
-	return codec.PutString(b, string(c.Intact))
+	b = codec.PutString(b, string(c.Intact))
+	return codec.PutMap(b, c.Rows, codec.PutInt)
+}
+
+func (r *commandReader) readCommit(version byte) Commit {
+	c := Commit{Pipeline: r.Text(), Epoch: r.Uint(), N: r.Uint(), Position: source.Position(r.Text()), Intact: source.Position(r.Text())}
+	if version < 3 {
+		return c
+	}
+
+	if rows := codec.Map(&r.Reader, r.Int); len(rows) > 0 {
+		c.Rows = rows
+	}
+	return c
 }
 
 func (n ReserveSequenceNumbers) appendEncodedFields(b []byte) []byte {
@@ -236,7 +251,7 @@ func Decode(data []byte) (Command, error) {
 	case kindGrantLease:
 		c = GrantLease{Pipeline: r.Text(), Holder: r.Text(), Micros: r.Int()}
 	case kindCommit:
-		c = Commit{Pipeline: r.Text(), Epoch: r.Uint(), N: r.Uint(), Position: source.Position(r.Text()), Intact: source.Position(r.Text())}
+		c = r.readCommit(version)
 	case kindReserveSequenceNumbers:
 		c = ReserveSequenceNumbers{Pipeline: r.Text(), Epoch: r.Uint(), Ceiling: r.Int()}
 	case kindMarkSetupStarted:
@@ -263,6 +278,8 @@ func Decode(data []byte) (Command, error) {
 		c = putPatch{bucket: r.Text(), key: r.Text(), epoch: r.Uint(), value: delta.Read(&r.Reader)}
 	case kindCapturedTablesPatch:
 		c = capturedTablesPatch{pipeline: r.Text(), epoch: r.Uint(), covered: delta.Read(&r.Reader), gaps: r.readGaps(true)}
+	case kindSetRowCounts:
+		c = r.readSetRowCounts()
 	default:
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}

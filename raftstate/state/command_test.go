@@ -25,9 +25,13 @@ func TestEncode_BytesAreStable(t *testing.T) {
 			"0201" + "0000000473686f70" + "0000000161" + "00060a24181e4000",
 		},
 		{
-			Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15"},
-			"0302" + "0000000473686f70" + "0000000000000003" + "0000000000000007" + "00000004302f3136" +
-				"00000004302f3135",
+			Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15", Rows: map[string]int64{"t": 9}},
+			"0303" + "0000000473686f70" + "0000000000000003" + "0000000000000007" + "00000004302f3136" +
+				"00000004302f3135" + "0000000000000001" + "0000000174" + "0000000000000009",
+		},
+		{
+			SetRowCounts{Pipeline: "shop", Epoch: 3, Counts: map[string]source.RowCount{"t": {Rows: 9, Measured: true}}},
+			"1101" + "0000000473686f70" + "0000000000000003" + "0000000000000001" + "0000000174" + "0000000000000009" + "01",
 		},
 		{
 			ReserveSequenceNumbers{Pipeline: "shop", Epoch: 3, Ceiling: -1},
@@ -123,7 +127,7 @@ func TestDecode_RejectsMalformedCommands(t *testing.T) {
 		"kind zero":            {0, 1},
 		"a newer version":      {byte(kindMarkSetupStarted), 2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1},
 		"version zero":         {byte(kindMarkSetupStarted), 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1},
-		"a newer commit":       append([]byte{byte(kindCommit), 3}, whole[2:]...),
+		"a newer commit":       append([]byte{byte(kindCommit), 4}, whole[2:]...),
 		"an older commit":      append([]byte{byte(kindCommit), 1}, whole[2:]...),
 		"something left over":  append(bytes.Clone(whole), 0),
 		"a length beyond it":   {byte(kindSetClusterID), 1, 0, 0, 0, 9, 'x'},

@@ -95,19 +95,19 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 	case GrantLease:
 		return s.grantLease(c)
 	case Commit:
-		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
+		return s.applyCommit(c)
 	case ReserveSequenceNumbers:
 		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case MarkDatabaseSetupStarted:
 		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case SetCapturedTables:
-		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
+		return s.updateCapturedTables(c.Pipeline, c.Epoch, c.applyTo)
 	case capturedTablesPatch:
-		return s.updatePipeline(c.pipeline, c.epoch, c.applyTo)
+		return s.updateCapturedTables(c.pipeline, c.epoch, c.applyTo)
 	case SkipChanges:
 		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
 	case DropPipeline:
-		return s.updatePipeline(c.Pipeline, c.Epoch, c.applyTo)
+		return s.updateCapturedTables(c.Pipeline, c.Epoch, c.applyTo)
 	case RegisterDelayedTopic:
 		return s.registerDelayedTopic(c)
 	case SetDelayRules:
@@ -122,6 +122,8 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 		return s.applyPutPatch(c)
 	case UpdateTopicOffsets:
 		return s.updateTopicOffsets(c)
+	case SetRowCounts:
+		return s.applySetRowCounts(c)
 	case disguisedPut:
 		s.applyDisguisedPut(c)
 		return PipelineState{}, nil
