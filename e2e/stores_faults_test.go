@@ -95,12 +95,15 @@ func randomShopChange(r *rand.Rand, n int) string {
 // docs/guides/store-http.md.
 type httpReceiver struct {
 	mu       sync.Mutex
+	owner    string
 	docs     map[string]map[string]any
 	versions map[string]int64
 }
 
 func (h *httpReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var request struct {
+		Installation, Replaces string
+
 		Write []struct {
 			ID       string
 			Version  int64
@@ -115,6 +118,14 @@ func (h *httpReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	if request.Installation != "" && (h.owner == "" || h.owner == request.Replaces) {
+		h.owner = request.Installation
+	}
+	if request.Installation != "" && request.Installation != h.owner {
+		http.Error(w, fmt.Sprintf(`{"owner": %q}`, h.owner), http.StatusConflict)
+		return
+	}
+
 	for _, one := range request.Write {
 		if one.Version >= h.versions[one.ID] {
 			h.versions[one.ID], h.docs[one.ID] = one.Version, one.Document

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -36,16 +37,21 @@ func newSharedTargets(t *testing.T) sharedTargets {
 	return x
 }
 
-// install returns an installation whose database has one product, with this name.
-func (st sharedTargets) install(name string) (*sandbox, *sourceDB) {
-	db := newPostgresDB(st.t)
+// installWithProduct returns an installation whose database has one product, with this name.
+func installWithProduct(t *testing.T, name, stores string) (*sandbox, *sourceDB) {
+	db := newPostgresDB(t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT); INSERT INTO products VALUES (1, '" + name + "')")
-	s := newSandbox(st.t, raceBuild, "embedded", db.pipeline("- match: public.products"))
-	s.write(st.t, s.text(st.t)+fmt.Sprintf(`stores:
+	s := newSandbox(t, raceBuild, "embedded", db.pipeline("- match: public.products"))
+	s.write(t, s.text(t)+stores)
+	return s, db
+}
+
+// install returns such an installation with a store for each of the targets.
+func (st sharedTargets) install(name string) (*sandbox, *sourceDB) {
+	return installWithProduct(st.t, name, fmt.Sprintf(`stores:
 - {name: search, table: public.products, opensearch: {url: %q, index: %s}}
 - {name: cache, table: public.products, redis: {url: %q, prefix: "%[2]s:"}}
 `, st.search.url, st.search.alias, devtest.Redis(st.t).URL()))
-	return s, db
 }
 
 // awaitProduct waits until applications find the product with this name in both targets.
@@ -145,6 +151,92 @@ func TestStore_TakesOverTargetOfOtherInstallationOnlyAfterConfirmation(t *testin
 	production.start(t).awaitState(t, "stopped")
 	production.mustRun(t, "recover", db.name, "--adopt-slot")
 	x.awaitProduct("undisturbed")
+}
+
+// awaitProduct waits until the receiver has only the product 1, with this name.
+func (h *httpReceiver) awaitProduct(t *testing.T, name string) {
+	t.Helper()
+	eventually(t, time.Minute, func() string {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if len(h.docs) != 1 || h.docs["1"]["name"] != name {
+			return fmt.Sprintf("got %v, want only %s", h.docs, name)
+		}
+		return ""
+	})
+}
+
+func TestStore_TakesOverReceiverOnlyAfterConfirmation(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	t.Parallel()
+
+	app := &httpReceiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+	server := httptest.NewServer(app)
+	t.Cleanup(server.Close)
+
+	stores := fmt.Sprintf("stores:\n- {name: app, table: public.products, http: {url: %q}}\n", server.URL)
+	production, db := installWithProduct(t, "real", stores)
+	staging, _ := installWithProduct(t, "dummy", stores)
+
+	production.start(t)
+	app.awaitProduct(t, "real")
+
+	staging.start(t)
+	staging.followFix(t, "app", condition.ForeignTarget, func(fix string) {
+		db.exec("UPDATE products SET name = 'undisturbed'")
+		app.awaitProduct(t, "undisturbed")
+
+		app.mu.Lock()
+		owner := app.owner
+		app.mu.Unlock()
+		if problem := missingText("the status", oneLine(staging.mustRun(t, "store", "list", "--json")), owner, "http.url"); problem != "" {
+			t.Error(problem)
+		}
+
+		staging.fixByCommand(t)(fix)
+	})
+	app.awaitProduct(t, "dummy")
+
+	// The former owner notices at its next write, and can take the receiver back in the same way.
+	db.exec("UPDATE products SET name = 'back'")
+	production.followFix(t, "app", condition.ForeignTarget, production.fixByCommand(t))
+	app.awaitProduct(t, "back")
+}
+
+func TestStore_OverwritesKeysOfApplicationOnlyAfterConfirmation(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	t.Parallel()
+
+	cache := goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
+	t.Cleanup(func() { noError(t, cache.Close()) })
+	prefix := devtest.Topic(t) + ":"
+	must(t, cache.HSet(t.Context(), prefix+"1", "reserved", 7).Err())
+
+	s, _ := installWithProduct(t, "real", fmt.Sprintf("stores:\n- {name: cache, table: public.products, redis: {url: %q, prefix: %q}}\n",
+		devtest.Redis(t).URL(), prefix))
+	requireWarning := func() {
+		t.Helper()
+		out, _, _ := s.command(t, "check")
+		if problem := missingText("check", oneLine(out), "has keys that kafkasync has not written", "redis.prefix"); problem != "" {
+			t.Error(problem)
+		}
+	}
+	requireWarning()
+
+	s.start(t)
+	s.followFix(t, "cache", condition.ForeignTarget, func(fix string) {
+		requireWarning()
+		if got, err := cache.HGet(t.Context(), prefix+"1", "reserved").Result(); got != "7" {
+			t.Errorf("got %q and %v, want the application's hash", got, err)
+		}
+		s.fixByCommand(t)(fix)
+	})
+
+	s.awaitFollowing(t)
+	s.mustRun(t, "store", "wait", "cache")
+	if got := cache.Get(t.Context(), prefix+"1").Val(); !strings.Contains(got, `"real"`) {
+		t.Errorf("got %q, want the document", got)
+	}
 }
 
 func TestUpgrade_RecordsOwnerOfExistingIndexAndCache(t *testing.T) {

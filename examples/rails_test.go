@@ -81,7 +81,7 @@ func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 	}, respondsAt("/"))
 
 	open := func(t *testing.T, token string) target.Target {
-		w.exec(t, "TRUNCATE product_documents")
+		w.exec(t, "TRUNCATE product_documents, store_owners")
 		url := "http://" + rails.Addr() + "/kafkasync/products"
 		dest, err := webhook.New(webhook.Config{URL: url, Token: token}, "rails")
 		if err != nil {
@@ -128,7 +128,7 @@ func TestRails_PassesWebhookConformanceSuite(t *testing.T) {
 	})
 
 	t.Run("it follows the table", func(t *testing.T) {
-		w.exec(t, "TRUNCATE product_documents")
+		w.exec(t, "TRUNCATE product_documents, store_owners")
 		w.checkStoreSync(t, rails)
 	})
 }

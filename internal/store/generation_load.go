@@ -27,10 +27,8 @@ func (f *filler) createPlannedGeneration(ctx context.Context, answer *record.Ans
 		return nil
 	}
 
-	if f.gen.target.Marker != nil {
-		if err := f.createIfTargetIsOurs(ctx, answer); err != nil {
-			return err
-		}
+	if err := f.createIfTargetIsOurs(ctx, answer); err != nil {
+		return err
 	}
 	if doubles := known.Fractions.Doubles; len(doubles) > 0 && f.gen.target.Fractions != nil {
 		if err := f.gen.target.Fractions.MapAsDouble(ctx, f.gen.name, doubles); err != nil {

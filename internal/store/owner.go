@@ -29,10 +29,18 @@ func (s *Store) ownerIdentity(answer *record.Answer) target.Owner {
 	return target.Owner{Installation: answer.Installation, Store: s.cfg.Name, Ephemeral: answer.Ephemeral}
 }
 
+// signRequests passes the leader's latest answer on to a target that checks its owner itself.
+func (s *Store) signRequests(answer *record.Answer) {
+	if signer, ok := s.cfg.Target.Owners.(target.Signer); ok {
+		signer.SignAs(s.ownerIdentity(answer), answer.TakeOver)
+	}
+}
+
 // generationsOfOtherStores returns the generations in the target that are not
 // this store's. A generation without an owner counts as this store's if the store's Raft state
 // lists it.
-func (s *Store) generationsOfOtherStores(ctx context.Context, answer *record.Answer) ([]target.Ownership, error) {
+func (gen *generation) generationsOfOtherStores(ctx context.Context, answer *record.Answer) ([]target.Ownership, error) {
+	s := gen.store
 	own := s.ownerIdentity(answer)
 	known := &answer.Record
 	if s.cfg.Target.Owners == nil || own == (target.Owner{}) {
@@ -40,13 +48,16 @@ func (s *Store) generationsOfOtherStores(ctx context.Context, answer *record.Ans
 	}
 
 	claims, err := s.cfg.Target.Owners.ListOwners(ctx)
+	if err == nil && len(claims) == 0 && gen.mayFindKeysOfOtherProgram(answer) {
+		claims, err = gen.target.FindKeysOfOtherProgram(ctx, gen.loader)
+	}
 
 	// Keep only the generations that conflict with this store. Once the target has a live
 	// generation, ignore other stores' generations that are not live. Otherwise, after a takeover
 	// with 'store adopt', the previous owner's leftover generation would block every reindex.
 	established := known.Live != nil || slices.ContainsFunc(claims, func(c target.Ownership) bool { return c.Live })
 	return slices.DeleteFunc(claims, func(c target.Ownership) bool {
-		if c.Generation == "" { // rows without metadata; ours if the store has a live generation
+		if c.IsOfOtherProgram() { // or ours, if the store has a live generation
 			return known.Live != nil
 		}
 		if c.Owner == (target.Owner{}) {
@@ -54,6 +65,13 @@ func (s *Store) generationsOfOtherStores(ctx context.Context, answer *record.Ans
 		}
 		return c.Owner == own || !c.Live && established && !c.Owner.Ephemeral
 	}), err
+}
+
+// mayFindKeysOfOtherProgram is false if keys without metadata have another explanation. After a data
+// loss they are the store's own, because Redis can evict the metadata first. An ephemeral run has
+// a target that is meant for tests, and could not ask for an approval.
+func (gen *generation) mayFindKeysOfOtherProgram(answer *record.Answer) bool {
+	return !answer.Ephemeral && answer.StateOf(gen.name).Why != target.ErrDataLost.Error()
 }
 
 // checkTakeoverAllowed returns an error unless the store may replace all the given generations,
@@ -80,13 +98,20 @@ func (f *filler) createIfTargetIsOurs(ctx context.Context, answer *record.Answer
 		return f.ownerConflict
 	}
 
-	foreign, err := f.gen.store.generationsOfOtherStores(ctx, answer)
+	foreign, err := f.gen.generationsOfOtherStores(ctx, answer)
 	if err != nil {
 		return err
 	}
-	f.ownerConflict = f.gen.store.checkTakeoverAllowed(answer, foreign)
-	if f.ownerConflict != nil {
-		return f.ownerConflict
+	if err := f.gen.store.checkTakeoverAllowed(answer, foreign); err != nil {
+		if !foreign[0].IsOfOtherProgram() { // whereas deleting another program's data is a fix
+			f.ownerConflict = err
+		}
+		return err
+	}
+	f.ownerConflict = nil
+
+	if f.gen.target.Marker == nil {
+		return nil
 	}
 
 	if f.gen.def.InPlace && len(foreign) > 0 && foreign[0].Generation > f.gen.name {
@@ -103,7 +128,7 @@ func (f *filler) createIfTargetIsOurs(ctx context.Context, answer *record.Answer
 // moveAliasIfTargetIsOurs points the alias at this index, unless another store or kafkasync
 // installation has taken the alias while this generation was loading.
 func (f *filler) moveAliasIfTargetIsOurs(ctx context.Context, answer *record.Answer) error {
-	foreign, err := f.gen.store.generationsOfOtherStores(ctx, answer)
+	foreign, err := f.gen.generationsOfOtherStores(ctx, answer)
 	if err != nil {
 		return err
 	}

@@ -140,3 +140,42 @@ func TestReindex_LeavesIndexOfAnotherOwnerAlone(t *testing.T) {
 		t.Errorf("got %v and %q, want only the store's own index removed", err, dest.did)
 	}
 }
+
+// sharedKeyspace has no metadata, and perhaps the keys of an application.
+type sharedKeyspace struct {
+	target.Reader
+	taken bool
+}
+
+func (k *sharedKeyspace) HasUnversionedKeys(_ context.Context, ids []string) (bool, error) {
+	return k.taken && len(ids) > 0, nil
+}
+
+func TestCreateIndex_WaitsWhileOtherProgramHasKeysOfRows(t *testing.T) {
+	for name, c := range map[string]struct {
+		then  func(*sharedKeyspace, *record.Answer)
+		waits bool
+	}{
+		"nothing changes":      {func(*sharedKeyspace, *record.Answer) {}, true},
+		"rebuilt, not adopted": {func(_ *sharedKeyspace, a *record.Answer) { a.Record.Next.Why = record.ReasonManualRebuild }, true},
+		"adopted":              {func(_ *sharedKeyspace, a *record.Answer) { a.TakeOver = true }, false},
+		"the keys are deleted": {func(k *sharedKeyspace, _ *record.Answer) { k.taken = false }, false},
+		"an ephemeral run":     {func(_ *sharedKeyspace, a *record.Answer) { a.Ephemeral = true }, false},
+		"after an eviction":    {func(_ *sharedKeyspace, a *record.Answer) { a.Record.Next.Why = target.ErrDataLost.Error() }, false},
+	} {
+		gen, dest, answer := plannedGeneration()
+		keyspace := &sharedKeyspace{taken: true}
+		gen.target.Reader = keyspace
+		gen.loader = newFixture(t, 3).generation.loader
+
+		fill := &filler{gen: gen}
+		if err := fill.createIfTargetIsOurs(t.Context(), answer); !isForeign(err) || len(dest.did) > 0 {
+			t.Fatalf("got %v and %q, want the store to wait", err, dest.did)
+		}
+
+		c.then(keyspace, answer)
+		if err := fill.createIfTargetIsOurs(t.Context(), answer); isForeign(err) != c.waits || (len(dest.did) == 0) != c.waits {
+			t.Errorf("%s: got %v and %q, want a wait: %t", name, err, dest.did, c.waits)
+		}
+	}
+}

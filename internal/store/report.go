@@ -29,6 +29,7 @@ const (
 type leaderLink struct {
 	exchange  func(context.Context, *record.Report) (record.Answer, error) // see Config.Report
 	addStatus func(*record.Report)
+	onAnswer  func(*record.Answer) // runs before any task sees the answer
 
 	reporting wait.Mutex                    // serializes reports, so answers stay in order
 	answer    atomic.Pointer[record.Answer] // the latest one; read-only
@@ -55,6 +56,7 @@ func (l *leaderLink) report(ctx context.Context, r record.Report) (*record.Answe
 	}
 	l.clock.Observe(asked, cmp.Or(answer.Now, asked), time.Now())
 	answer.RestoreKnownRecord(last)
+	l.onAnswer(&answer)
 
 	r.Has = ""
 	r.Event = nil

@@ -137,7 +137,7 @@ func New(cfg Config) *Store {
 	}
 
 	s.RecordConfigReload(cfg.Siblings)
-	s.leader = &leaderLink{exchange: cfg.Report, addStatus: s.populateStatusReport}
+	s.leader = &leaderLink{exchange: cfg.Report, addStatus: s.populateStatusReport, onAnswer: s.signRequests}
 	s.leader.answer.Store(&record.Answer{})
 	s.reach.Store(&record.Reach{})
 	return s

@@ -40,3 +40,10 @@ class SearchDocument(models.Model):
     id = models.IntegerField(primary_key=True)
     version = models.BigIntegerField(default=0)
     doc = models.JSONField(null=True)
+
+
+class StoreOwner(models.Model):
+    """The one kafkasync installation that may write the documents."""
+
+    id = models.IntegerField(primary_key=True)
+    installation = models.TextField()

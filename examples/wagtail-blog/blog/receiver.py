@@ -11,7 +11,7 @@ from django.views.decorators.http import require_POST
 from wagtail.models import Page
 from wagtail.search.backends import get_search_backend
 
-from .models import SearchDocument
+from .models import SearchDocument, StoreOwner
 
 
 @csrf_exempt
@@ -20,6 +20,11 @@ def receive(request):
     if not constant_time_compare(request.headers.get("Authorization"), f"Bearer {settings.STORE_TOKEN}"):
         return JsonResponse({}, status=401)
     body, rows = json.loads(request.body), SearchDocument.objects
+    if installation := body.get("installation"):
+        owner = claim(installation, body.get("replaces"))
+        if owner != installation:
+            return JsonResponse({"owner": owner}, status=409)
+
     if version := body.get("delete_older"):
         rows.filter(version__lt=version, doc__isnull=False).update(version=version, doc=None)
 
@@ -37,6 +42,14 @@ def receive(request):
         except Exception as error:
             refused[pk] = repr(error)
     return JsonResponse({"refused": refused})
+
+
+def claim(installation, replaces):
+    """Returns the owner. The sender becomes it if there is none, or if it replaces the owner."""
+    if replaces:
+        StoreOwner.objects.filter(installation=replaces).update(installation=installation)
+    owner, _ = StoreOwner.objects.get_or_create(pk=1, defaults={"installation": installation})
+    return owner.installation
 
 
 def render(backend, page):

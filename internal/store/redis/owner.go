@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -74,4 +75,17 @@ func (o ownerRegistry) ListOwners(ctx context.Context) ([]target.Ownership, erro
 func (o ownerRegistry) SetOwnerIfUnset(ctx context.Context, generation string, owner target.Owner) error {
 	err := o.keyspace.client.Eval(ctx, claimScript, []string{o.key}, generation, FormatOwnerField(generation, owner)).Err()
 	return o.keyspace.wrapWithRemedy("recording the owner of the keys in", err)
+}
+
+// HasUnversionedKeys implements target.SharedKeyspace. It reads no values, because those of another
+// program can have any type and size.
+func (k *keyspace) HasUnversionedKeys(ctx context.Context, ids []string) (bool, error) {
+	// The keys come first. A store that starts to load meanwhile writes a version with each key.
+	pipe := k.client.Pipeline()
+	keys := pipe.Exists(ctx, slicesx.Map(ids, func(id string) string { return k.prefix + id })...)
+	versions := pipe.Exists(ctx, k.versionsKey())
+	if _, err := pipe.Exec(ctx); err != nil {
+		return false, k.wrapWithRemedy("looking for the keys of other programs in", err)
+	}
+	return keys.Val() > 0 && versions.Val() == 0, nil
 }

@@ -80,6 +80,7 @@ var _ interface {
 	io.Closer
 	target.VectorReader
 	target.LossCounter
+	target.SharedKeyspace
 } = (*keyspace)(nil)
 
 // New returns the target without connecting. Its Writer is an io.Closer, which closes the

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/dev/memtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
@@ -446,4 +447,30 @@ func TestConnect_ReadsRotatedPasswordFile(t *testing.T) {
 
 	must(t, os.WriteFile(file, []byte("new\n"), 0o600))
 	must(t, dest.Writer.TryWrite(t.Context(), target.Document{}))
+}
+
+func TestFindKeysOfOtherProgram_LooksOnlyForKeysOfRows(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	server := devtest.Redis(t)
+	client := clientOf(t, server)
+	prefix := devtest.Topic(t) + ":"
+	dest := open(t, redis.Config{URL: server.URL(), Prefix: prefix})
+
+	requireTaken := func(when string, want bool) {
+		t.Helper()
+		claims, err := dest.FindKeysOfOtherProgram(t.Context(), memtest.New(3))
+		if err != nil || (len(claims) == 1 && claims[0].IsOfOtherProgram()) != want {
+			t.Errorf("%s: got %+v and %v, want a claim: %t", when, claims, err, want)
+		}
+	}
+
+	must(t, client.Set(t.Context(), prefix+"settings", "", 0).Err())
+	requireTaken("beside a key without a row", false)
+
+	must(t, client.HSet(t.Context(), prefix+memtest.Key(2), "reserved", 1).Err())
+	requireTaken("with the key of a row", true)
+
+	must(t, dest.Marker.Create(t.Context(), generation, target.Owner{}))
+	must(t, write(t, dest, doc(memtest.Key(2), 2)))
+	requireTaken("after a store has written that key", false)
 }

@@ -30,7 +30,7 @@ func (gen generation) pointAliasAt(t *testing.T, name string) {
 // testFirstStoreToClaimGenerationKeepsIt checks that the first store to claim a generation keeps
 // it. The generation begins without an owner.
 func testFirstStoreToClaimGenerationKeepsIt(t *testing.T, gen generation) {
-	if gen.Owners == nil {
+	if gen.Owners == nil || gen.Marker == nil {
 		return
 	}
 
@@ -53,7 +53,7 @@ func testFirstStoreToClaimGenerationKeepsIt(t *testing.T, gen generation) {
 }
 
 func testNewGenerationDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
-	if gen.Owners == nil {
+	if gen.Owners == nil || gen.Marker == nil {
 		return
 	}
 
@@ -73,4 +73,51 @@ func testNewGenerationDoesNotInheritOwnerLabel(t *testing.T, gen generation) {
 	gen.requireOwner(t, newest, target.Owner{})
 	must(t, gen.Owners.SetOwnerIfUnset(t.Context(), newest, owner))
 	gen.requireOwner(t, newest, owner)
+}
+
+// testOnlyOwnerWrites follows a target that checks its owner itself from an ephemeral run to
+// production, and from there to staging.
+func testOnlyOwnerWrites(t *testing.T, gen generation) {
+	signer, ok := gen.Owners.(target.Signer)
+	if !ok {
+		return
+	}
+
+	production, staging := target.Owner{Installation: "PRODUCTION"}, target.Owner{Installation: "STAGING"}
+	ephemeral := func(id string) target.Owner { return target.Owner{Installation: id, Ephemeral: true} }
+
+	for i, sender := range []target.Owner{ephemeral("1"), ephemeral("2"), production} {
+		signer.SignAs(sender, false)
+		gen.writeDocuments(t, doc("1", int64(i)))
+	}
+
+	for _, sender := range []target.Owner{staging, ephemeral("3")} {
+		signer.SignAs(sender, false)
+		gen.requireRefusal(t, production)
+	}
+	signer.SignAs(target.Owner{}, false) // as 'kafkasync check'
+	must(t, gen.Writer.TryWrite(t.Context(), doc("1", 3)))
+	gen.requireDocuments(t, doc("1", 2))
+
+	signer.SignAs(staging, true)
+	gen.writeDocuments(t, doc("1", 4))
+	signer.SignAs(staging, false)
+	gen.writeDocuments(t, doc("1", 5))
+
+	signer.SignAs(production, false)
+	gen.requireRefusal(t, staging)
+	gen.requireDocuments(t, doc("1", 5))
+}
+
+// requireRefusal checks that the target is reachable, but names another owner and changes nothing.
+func (gen generation) requireRefusal(t *testing.T, owner target.Owner) {
+	t.Helper()
+	must(t, gen.Writer.TryWrite(t.Context(), target.Document{}))
+	gen.requireOwner(t, "", owner)
+
+	_, writeErr := gen.Writer.Write(t.Context(), gen.name, []target.Document{doc("1", 100)})
+	deleteErr := gen.Writer.DeleteBelowVersion(t.Context(), gen.name, baseVersion+100)
+	if !errors.Is(writeErr, target.ErrDataLost) || !errors.Is(deleteErr, target.ErrDataLost) {
+		t.Fatalf("writing to another owner's target: got %v and %v, want ErrDataLost", writeErr, deleteErr)
+	}
 }

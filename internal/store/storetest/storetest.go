@@ -48,6 +48,7 @@ func Run(t *testing.T, open func(t *testing.T) target.Target) {
 		{"a former fill does not disturb a newer one", testOldWritesDoNotReachNewGeneration},
 		{"a fill keeps its first owner", testFirstStoreToClaimGenerationKeepsIt},
 		{"a new fill does not inherit the owner", testNewGenerationDoesNotInheritOwnerLabel},
+		{"only the owner writes, until another takes over", testOnlyOwnerWrites},
 	}
 
 	for _, test := range tests {

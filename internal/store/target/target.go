@@ -18,8 +18,8 @@ type Target struct {
 	// Marker detects data loss. It is nil if the target cannot hold metadata. Data loss then goes
 	// undetected.
 	Marker DataLossDetector
-	// Owners records which store owns each generation. It is nil if the target cannot hold
-	// metadata. Any store may then write to the target.
+	// Owners records which store owns each generation. If it is nil, any store may write to the
+	// target.
 	Owners OwnerRegistry
 
 	// Reader is nil if documents cannot be read back. The store then cannot be verified.

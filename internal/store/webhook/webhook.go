@@ -52,7 +52,8 @@ const (
 	maxResponseBytes = 4 << 20
 )
 
-// receiver is the client for the application's HTTP endpoint. It implements target.Writer.
+// receiver is the client for the application's HTTP endpoint. It implements target.Writer and
+// target.OwnerRegistry.
 type receiver struct {
 	cfg    Config
 	token  func() string
@@ -62,9 +63,14 @@ type receiver struct {
 	slots  chan struct{} // semaphore for requests in flight
 
 	lastSweep atomic.Int64 // the duration of the last delete_older, even if it has failed
+	sender    atomic.Pointer[sender]
 }
 
-var _ io.Closer = (*receiver)(nil)
+// The store finds these optional interfaces by type assertion.
+var _ interface {
+	io.Closer
+	target.Signer
+} = (*receiver)(nil)
 
 // New returns the target without connecting. name is the store's name, which every request carries.
 // The Writer is an io.Closer, which closes the connections.
@@ -89,14 +95,16 @@ func New(cfg Config, name string) (target.Target, error) {
 
 	// A redirect would turn the POST into a GET, whose response would look like a success.
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return target.Target{Writer: &receiver{
+	r := &receiver{
 		cfg:    cfg,
 		token:  token,
 		store:  name,
 		host:   u.Host,
 		client: &http.Client{Transport: &lockout.Transport{Next: redial.NewTransport(transport), Realm: u.Path}, CheckRedirect: noRedirect},
 		slots:  make(chan struct{}, connections),
-	}}, nil
+	}
+	r.sender.Store(&sender{})
+	return target.Target{Writer: r, Owners: r}, nil
 }
 
 // Close closes the connections.
@@ -161,6 +169,9 @@ func (r *receiver) post(ctx context.Context, body []byte, limit time.Duration) (
 	responseBody, err := io.ReadAll(io.LimitReader(response.Body, maxResponseBytes))
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return nil, fmt.Errorf("%s: %w", doing, err)
+	}
+	if owner := ownerIn(response.StatusCode, responseBody); owner != "" {
+		return nil, otherOwnerError{owner}
 	}
 	if response.StatusCode/100 != 2 {
 		err := statusError(request.URL, response.StatusCode, responseBody)

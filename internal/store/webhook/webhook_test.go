@@ -57,12 +57,15 @@ type entry struct {
 // suite can see what has arrived.
 type memoryReceiver struct {
 	mu      sync.Mutex
+	owner   string
 	entries map[string]entry
 	largest int // the most documents in one request
 }
 
 func (m *memoryReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var request struct {
+		Installation, Replaces string
+
 		Write       []entry
 		DeleteOlder int64 `json:"delete_older"`
 	}
@@ -74,6 +77,14 @@ func (m *memoryReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if request.Installation != "" && (m.owner == "" || m.owner == request.Replaces) {
+		m.owner = request.Installation
+	}
+	if request.Installation != "" && request.Installation != m.owner {
+		http.Error(w, fmt.Sprintf(`{"owner": %q}`, m.owner), http.StatusConflict)
+		return
+	}
+
 	m.largest = max(m.largest, len(request.Write))
 	for _, e := range request.Write {
 		if e.Version >= m.entries[e.ID].Version {
@@ -167,6 +178,8 @@ func TestRequests_MatchExamplesInDocs(t *testing.T) {
 		}, " ")
 	})
 
+	dest.Owners.(target.Signer).SignAs(target.Owner{Installation: "JQ5XN2BC7HRWD3KMT6VZYA4FGE"}, false)
+
 	teapot := target.Document{
 		ID:      "42",
 		Version: 3590516402000000,
@@ -183,7 +196,7 @@ func TestRequests_MatchExamplesInDocs(t *testing.T) {
 	}
 
 	must(t, dest.Writer.TryWrite(t.Context(), target.Document{}))
-	if got := <-requests; !strings.HasSuffix(got, `{"store":"search","try":[]}`) {
+	if got := <-requests; !strings.HasSuffix(got, `,"try":[]}`) {
 		t.Errorf("got %s, want an empty try", got)
 	}
 }
@@ -208,6 +221,8 @@ func TestWrite_MapsHTTPResponseToSuccessRejectionOrError(t *testing.T) {
 		{302, "", "", "redirects are not followed"},
 		{401, "", "", "correct the store's token"},
 		{404, "<html>", "", "404 Not Found; to fix: set the store's url to"},
+		{409, `{"owner":"ABC"}`, "", "belongs to another kafkasync installation (id ABC)"},
+		{409, `{"owner":"Jane Doe"}`, "", "409 Conflict"},
 		{422, `{"refused":{"1":"no"}}`, "", "the receiver must respond with 200 and list them"},
 		{429, "", "", "429 Too Many Requests"},
 		{500, "no such table", "", "500 Internal Server Error: no such table"},

@@ -23,7 +23,10 @@ const (
 // request is the body of a request. Exactly one of its last three fields is set. A dry-run document
 // has its own field, Try, so that a receiver without support for dry runs stores nothing.
 type request struct {
-	Store       string  `json:"store"`
+	Store        string `json:"store"`
+	Installation string `json:"installation,omitzero"`
+	Replaces     string `json:"replaces,omitzero"` // the owner from which the sender takes over
+
 	Generation  string  `json:"fill,omitzero"`
 	Write       []entry `json:"write,omitzero"`
 	DeleteOlder *int64  `json:"delete_older,omitzero"`
@@ -130,6 +133,9 @@ func (r *receiver) TryWrite(ctx context.Context, doc target.Document) error {
 	if reason, rejected := reasons[doc.ID]; rejected {
 		return r.rejectionError(reason)
 	}
+	if doc.Body == nil && errors.As(err, new(otherOwnerError)) { // the receiver works; ListOwners reports its owner
+		return nil
+	}
 	return err
 }
 
@@ -137,9 +143,9 @@ func (r *receiver) rejectionError(reason string) error {
 	return fmt.Errorf("%s rejects the document: %s", r.host, truncateToOneLine(reason, 1000))
 }
 
-// send encodes and sends a request, and returns the reasons for the documents that the receiver
+// sendOnce encodes and sends a request, and returns the reasons for the documents that the receiver
 // rejects.
-func (r *receiver) send(ctx context.Context, req request) (map[string]string, error) {
+func (r *receiver) sendOnce(ctx context.Context, req request) (map[string]string, error) {
 	req.Store = r.store
 	var body bytes.Buffer
 	encoder := json.NewEncoder(&body)

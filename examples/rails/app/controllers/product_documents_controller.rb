@@ -8,6 +8,11 @@ class ProductDocumentsController < ActionController::API
 
   def receive
     body = JSON.parse(request.raw_post) # not params, which drops nulls from the arrays of a document
+    if (installation = body["installation"])
+      owner = StoreOwner.claim("products", installation, body["replaces"])
+      return render json: { owner: owner }, status: :conflict if owner != installation
+    end
+
     entries = (body["write"] || body["try"] || []).map { |entry| ProductDocument.new(entry.slice("id", "version", "document")) }
     valid, invalid = entries.partition(&:valid?)
 

@@ -32,6 +32,13 @@ class Migration(migrations.Migration):
             ],
         ),
         migrations.CreateModel(
+            name='StoreOwner',
+            fields=[
+                ('id', models.IntegerField(primary_key=True, serialize=False)),
+                ('installation', models.TextField()),
+            ],
+        ),
+        migrations.CreateModel(
             name='Section',
             fields=[
                 ('page_ptr', models.OneToOneField(auto_created=True, on_delete=django.db.models.deletion.CASCADE, parent_link=True, primary_key=True, serialize=False, to=settings.WAGTAIL_PAGE_MODEL)),
