@@ -2,7 +2,9 @@ package kafkasync
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
+	"slices"
 	"strings"
 )
 
@@ -31,16 +33,28 @@ func (c Class) String() string {
 	}
 }
 
+// FaultKind names a kind of failure. Programs act on the kind, because any text may be reworded.
+// Later releases add kinds.
+type FaultKind string
+
+// KindUnreachable is the kind that Flatten gives to an Unreachable fault without a kind of its own.
+const KindUnreachable FaultKind = "unreachable"
+
 // Fault is a failure as it is shown to an operator: what happened, what is at risk,
-// and how to fix it. It never holds a secret.
+// and how to fix it. It never holds a secret. Ids, values and the words of a server belong in Err,
+// because events keep the other texts.
 type Fault struct { //nolint:errname // a term of the domain: it is data for an operator first, an error second
-	Class Class `json:"-"`
+	Class Class     `json:"-"`
+	Kind  FaultKind `json:"kind,omitempty"` // "" if no program needs to tell it from others
 
 	What string `json:"what"` // "the replication slot kafkasync_shop does not exist"
-	// Operation and Cause are parts of What: what was being done, such as "opening the log", and
-	// why that has failed, without a library's error. Each is "" if What has no such separate part.
-	Operation string `json:"operation,omitempty"`
-	Cause     string `json:"cause,omitempty"`
+
+	// Subject, Operation, Cause and RowData are the parts of What, in that order and joined by
+	// ": ". Each is "" if What has no such separate part.
+	Subject   string `json:"subject,omitempty"`   // who has the fault, such as "node b"
+	Operation string `json:"operation,omitempty"` // what was being done, such as "opening the log"
+	Cause     string `json:"cause,omitempty"`     // why that has failed
+	RowData   string `json:"-"`                   // the text of Err, once Flatten has added it to What
 	// Verbatim is set if Cause is a library's or a server's error, which may not be a sentence.
 	Verbatim bool `json:"verbatim,omitempty"`
 
@@ -55,6 +69,12 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	// SQL holds the statements in Fix (the suggested remedy) that are safe to run without an
 	// operator's decision: see Finding.SQL.
 	SQL string `json:"-"`
+}
+
+// WithKind sets the kind, and returns f.
+func (f *Fault) WithKind(kind FaultKind) *Fault {
+	f.Kind = kind
+	return f
 }
 
 // Summary returns what happened, with the error of the server or the library.
@@ -92,25 +112,64 @@ func FaultOf(err error) (doing string, f Fault) {
 	return "", Fault{Class: ClassOf(err), What: err.Error(), Unreachable: Unreachable(err)}
 }
 
-// Flatten returns err as a Fault that can be sent or stored as JSON: What has the whole text.
+// Flatten returns err as a Fault that can be sent or stored as JSON: What has the whole text, and
+// the other fields have its parts.
 func Flatten(err error) Fault {
 	doing, f := FaultOf(err)
-	flat := Fault{What: doing + f.Summary(), Cause: cmp.Or(f.Cause, f.What), Risk: f.Risk, Fix: f.Fix}
+	f.Verbatim = f.Verbatim || f.Err != nil && f.Cause == f.Err.Error()
 
-	if inner := errors.Unwrap(err); inner != nil && !errors.As(err, new(*Fault)) {
-		if prefix, wraps := strings.CutSuffix(flat.What, ": "+inner.Error()); wraps {
-			doing = prefix
-			flat.Cause = inner.Error()
+	switch inner := errors.Unwrap(err); {
+	case inner != nil && !errors.As(err, new(*Fault)):
+		if operation, wraps := strings.CutSuffix(f.What, ": "+inner.Error()); wraps {
+			f.Operation, f.Cause = operation, inner.Error()
 		}
+	case f.Verbatim, f.RowData != "": // the parts set a server's words apart, so they must stay
+	case f.What != f.lead(): // What has no parts, or has been reworded since
+		f.Subject, f.Operation, f.Cause = "", "", f.What
 	}
-	flat.Operation = strings.TrimSuffix(doing+f.Operation, ": ")
 
-	if flat.Cause == flat.What || !strings.Contains(flat.What, flat.Cause) { // What may have been reworded
+	flat := Fault{
+		Kind:      f.Kind,
+		What:      doing + f.Summary(),
+		Subject:   f.Subject,
+		Operation: strings.TrimSuffix(doing+f.Operation, ": "),
+		Cause:     f.Cause,
+		RowData:   f.RowData,
+		Verbatim:  f.Verbatim,
+		Risk:      f.Risk,
+		Fix:       f.Fix,
+	}
+	if f.Err != nil && !f.Verbatim {
+		flat.RowData = joinParts(f.RowData, f.Err.Error())
+	}
+	if flat.Cause == flat.What {
 		flat.Cause = ""
 	}
-
-	flat.Verbatim = f.Verbatim || f.Err != nil && f.Cause == f.Err.Error()
+	if f.Unreachable {
+		flat.Kind = cmp.Or(f.Kind, KindUnreachable)
+	}
 	return flat
+}
+
+// UnmarshalJSON restores RowData, which the JSON has only as the end of What. If What does not
+// begin with its other parts, all of it counts as row data.
+func (f *Fault) UnmarshalJSON(text []byte) error {
+	type fields Fault // without this method
+	if err := json.Unmarshal(text, (*fields)(f)); err != nil {
+		return err
+	}
+
+	if f.Cause != "" && f.What != f.lead() {
+		f.RowData = strings.TrimPrefix(f.What, f.lead()+": ")
+	}
+	return nil
+}
+
+// lead returns the parts of What that precede RowData.
+func (f *Fault) lead() string { return joinParts(f.Subject, f.Operation, f.Cause) }
+
+func joinParts(parts ...string) string {
+	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), ": ")
 }
 
 // ClassOf returns the class of the first Fault in err's chain; Retry if there is none.

@@ -1,6 +1,7 @@
 package kafkasync_test
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -105,5 +106,46 @@ func TestFaultOf_SplitsWrappedErrorIntoMessagePrefixAndFault(t *testing.T) {
 	}
 	if got != want {
 		t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestFlatten_KeepsRowDataApartThroughJSON(t *testing.T) {
+	servers := errors.New("ERROR: ann: no such value")
+	classified := func(what string) error {
+		return &kafkasync.Fault{What: what, Operation: "reading", Cause: "no right", Err: servers}
+	}
+
+	for name, tt := range map[string]struct {
+		err  error
+		want [3]string // the operation, the cause and the row data
+	}{
+		"a fault": {&kafkasync.Fault{What: "no right"}, [3]string{}},
+		"a fault with an error": {
+			fmt.Errorf("opening: %w", &kafkasync.Fault{What: "no right: t", Err: servers}),
+			[3]string{"opening", "no right: t", servers.Error()},
+		},
+		"a fault with parts": {classified("reading: no right"), [3]string{"reading", "no right", servers.Error()}},
+		"a reworded fault":   {classified("reading: no grant"), [3]string{"", "reading: no grant", servers.Error()}},
+		"a wrapped error":    {fmt.Errorf("opening: %w", servers), [3]string{"opening", servers.Error(), ""}},
+	} {
+		flat := kafkasync.Flatten(tt.err)
+		if got := [3]string{flat.Operation, flat.Cause, flat.RowData}; got != tt.want || flat.What != tt.err.Error() {
+			t.Errorf("%s: got %q of %q, want %q", name, got, flat.What, tt.want)
+		}
+		if again := kafkasync.Flatten(&flat); again != flat {
+			t.Errorf("%s: got %#v the second time, want %#v", name, again, flat)
+		}
+
+		var decoded kafkasync.Fault
+		if text, err := json.Marshal(flat); err != nil || json.Unmarshal(text, &decoded) != nil || decoded != flat {
+			t.Errorf("%s: got %#v and %v from %s, want %#v", name, decoded, err, text, flat)
+		}
+	}
+}
+
+func TestFault_DecodesUnknownWordsAsRowData(t *testing.T) {
+	var got kafkasync.Fault
+	if err := json.Unmarshal([]byte(`{"what":"for ann: no right","cause":"no right"}`), &got); err != nil || got.RowData != got.What {
+		t.Errorf("got %#v and %v, want the whole text as row data", got, err)
 	}
 }

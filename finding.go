@@ -24,11 +24,16 @@ type Finding struct {
 	// SQL holds the statements in Fix (the suggested remedy) that are safe to run without an
 	// operator's decision, each ending in a semicolon. 'kafkasync init' lists them.
 	SQL string `json:"-"`
+	// Kind is that of the Fault from which the finding was made.
+	Kind FaultKind `json:"-"`
 }
 
 // FindingOf converts an error to a Finding, the result of a server check. If the error is a Fault,
 // its Risk field becomes Finding.Why.
 func FindingOf(id string, err error) Finding {
 	doing, fault := FaultOf(err)
-	return Finding{ID: id, Severity: SeverityError, What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix, SQL: fault.SQL}
+	return Finding{
+		ID: id, Severity: SeverityError, Kind: fault.Kind,
+		What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix, SQL: fault.SQL,
+	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
@@ -119,6 +120,7 @@ func (k *keyring) unfinishedChangeFault() *kafkasync.Fault {
 
 	lacking := human.FormatNodeIDs(k.lacking)
 	return &kafkasync.Fault{
+		Kind: faultkind.NodeHasTwoTokens,
 		What: "it has a new http.token, but still accepts the previous one from other nodes, for the sake of " + lacking,
 		Fix:  "restart " + lacking + " with the new token; if the change was not intended, restore the previous token on this node",
 	}

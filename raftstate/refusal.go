@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/format"
 	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
@@ -113,6 +114,7 @@ func checkAwaitsUpgrade(self string, members []raft.Server, found pollResult) er
 	names := human.FormatNodeIDs(slices.Compact(older))
 	return awaitsUpgradeError{&kafkasync.Fault{
 		Class: kafkasync.Wait,
+		Kind:  faultkind.PartlyUpgraded,
 		What: fmt.Sprintf("the cluster is partly upgraded, and has no redundancy meanwhile: the older release of %s "+
 			"does not work with this node, which waits until %d of the %d voting nodes are upgraded", names, voters/2+1, voters),
 		Fix: "upgrade " + names + " and any other older node, one at a time; then upgrade the store processes",

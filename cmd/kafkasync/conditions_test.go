@@ -68,11 +68,11 @@ func checkPrinted(out string, s *api.Store) (problem string) {
 
 	var want []string
 	for _, c := range order {
-		about := "Store " + s.Name
+		headline := c.HeadlineOf("Store " + s.Name)
 		if c.Stops() {
-			about += " is waiting"
+			headline = "Store " + s.Name + " is waiting: " + c.What
 		}
-		want = append(want, about+": "+c.What, "to fix: "+c.Fix)
+		want = append(want, headline, "to fix: "+c.Fix)
 	}
 
 	var got []string

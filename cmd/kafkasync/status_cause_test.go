@@ -22,7 +22,7 @@ func TestStatus_SaysOnceWhyTablesAreNotCaptured(t *testing.T) {
 		}
 		shop.Uncaptured = append(shop.Uncaptured, api.NewUncapturedTable(table, fault))
 		tables = append(tables, api.StoreTable{
-			Name: table, Mode: api.TableReconciled, Reason: api.ReasonNotCaptured + ": " + fault.What,
+			Name: table, Mode: api.TableReconciled, Reason: "the table is not captured",
 		})
 	}
 

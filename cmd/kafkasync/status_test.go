@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/handshake"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -41,8 +42,10 @@ func unhealthyStatus() api.Status {
 				ID:   "c",
 				Raft: "10.0.0.3:7400",
 				Role: "follower",
-				LastError: lastError("it does not respond: connection refused", "",
-					"start it, or see why it cannot be reached"),
+				LastError: api.LastErrorOf(&kafkasync.Fault{
+					Kind: faultkind.NodeSilent, What: "it does not respond", Err: errors.New("connection refused"),
+					Fix: "start it, or see why it cannot be reached",
+				}),
 			},
 		}},
 		Pipelines: []api.Pipeline{

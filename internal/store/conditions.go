@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -100,6 +101,7 @@ func (s *Store) conditionsOf(generation string, err error) (all condition.Set) {
 	case !inQuery:
 	case gen != nil && gen.def.Query != s.cfg.Definition.Query: // the user has already corrected it
 		err = condition.Mark(condition.PreviousQueryFails, condition.Blocks, &kafkasync.Fault{
+			Kind: faultkind.AwaitsReindex,
 			What: "the previous query fails, so the documents are stale until the reindex with the new query is complete",
 			Fix:  record.FixReindexing,
 		})

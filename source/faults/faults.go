@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
@@ -84,6 +85,10 @@ func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, er
 	if fault == nil {
 		return fmt.Errorf("%s: %w", doing, cause)
 	}
+	if fault.Unreachable {
+		fault.Kind = faultkind.DatabaseUnreachable
+	}
+
 	fault.Operation = doing
 	fault.Cause = fault.What
 	fault.What = doing + ": " + fault.What

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -202,7 +203,7 @@ func (s *stream) explainIfServerCannotSendTx(err error) error {
 		return err
 	}
 
-	const doing = "reading the WAL: "
+	const doing = "reading the WAL"
 	if server.HasConcurrentDDLDecodingBug(s.serverVersion) && server.IsAllocationOver1GBError(pg) {
 		// Stop instead of retrying: each attempt is expensive for the server, and fails until
 		// Postgres is upgraded to a release without this bug.
@@ -211,12 +212,16 @@ func (s *stream) explainIfServerCannotSendTx(err error) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, Fix: server.FixDDLDecodingBug, Err: server.OneLine(pg),
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
-			What: doing + cause, Cause: cause,
+			What: doing + ": " + cause, Operation: doing, Cause: cause,
 		}
 	}
 
 	cause := "a changed row " + server.WhyServerCannotSendRow(pg)
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + cause, Cause: cause, Risk: "the transaction that changed the row", Fix: faults.NewSlot, Err: server.OneLine(pg)}
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Stop, Kind: faultkind.NeedsRecovery, Err: server.OneLine(pg),
+		What: doing + ": " + cause, Operation: doing, Cause: cause,
+		Risk: "the transaction that changed the row", Fix: faults.NewSlot,
+	}
 	if !s.decoder.Open {
 		return source.WrapInLostError(fault)
 	}

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -88,7 +89,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 func TableIsViewFault(view *Relation) error {
 	return faults.NewRetryableFault(view.Name+" is a view, and the WAL or binlog records changes only for tables",
 		"set the store's table to the underlying table that has one row per document, "+
-			"and set the store's query to SELECT * FROM "+view.SQL)
+			"and set the store's query to SELECT * FROM "+view.SQL).WithKind(faultkind.View)
 }
 
 // bindAndPlan resolves the query's names, and chooses a join order for its tables. The store's main

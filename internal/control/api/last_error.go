@@ -22,12 +22,13 @@ func LastErrorOf(err error) LastError {
 	return LastError{Error: err.Error(), Fault: new(kafkasync.Flatten(err))}
 }
 
-// WithPrefix returns the error with a prefix that says where it occurred, such as "node a: ".
-func (e LastError) WithPrefix(prefix string) LastError {
+// Of returns the error with the subject that has it, such as "node a".
+func (e LastError) Of(subject string) LastError {
 	fault := e.AsFault()
+	fault.Subject = subject
 	fault.Cause = cmp.Or(fault.Cause, fault.What)
-	fault.What = prefix + fault.What
-	return LastError{Error: prefix + e.Error, Fault: &fault}
+	fault.What = subject + ": " + fault.What
+	return LastError{Error: subject + ": " + e.Error, Fault: &fault}
 }
 
 // AsFault returns the error as a Fault, which is zero if there is no error.
@@ -49,6 +50,6 @@ func (e LastError) WithoutRowData() LastError {
 
 	text := e.Text()
 	public := text.WithoutRowData()
-	fault := &kafkasync.Fault{What: public.Headline(), Risk: public.Risk, Fix: public.Fix}
+	fault := &kafkasync.Fault{Kind: public.Reason, What: public.Headline(), Risk: public.Risk, Fix: public.Fix}
 	return LastError{Error: fault.Error(), Fault: fault}
 }

@@ -1,10 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"fmt"
-	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -18,21 +19,22 @@ type StoreCost struct {
 
 // Throttle says why a pipeline's bulk work is waiting.
 type Throttle struct {
-	Why   string    `json:"why"`
+	Why string `json:"why"`
+	// Cause and RowData are the parts of Why, if it ends with a server's error.
+	Cause   string `json:"cause,omitempty"`
+	RowData string `json:"-"`
+
 	Since time.Time `json:"since"`
 }
 
-// ThrottleQueryFails is the Why of a throttle whose query fails. The server's error follows it,
-// after a colon.
-const ThrottleQueryFails = "the throttle query fails"
-
-// Reason returns Why, with the part that can quote row data set apart.
-func (t *Throttle) Reason() (why, rowData string) {
-	if rowData, fails := strings.CutPrefix(t.Why, ThrottleQueryFails+": "); fails {
-		return ThrottleQueryFails, rowData
-	}
-	return t.Why, ""
+// ThrottleAfterError returns the throttle of a check that has failed.
+func ThrottleAfterError(cause string, err error) Throttle {
+	words := kafkasync.Flatten(err).What
+	return Throttle{Why: cause + ": " + words, Cause: cause, RowData: words}
 }
+
+// Reason returns Why without a server's error.
+func (t *Throttle) Reason() string { return cmp.Or(t.Cause, t.Why) }
 
 // Shown returns the state for display. A paused store's State is "waiting".
 func (s *Store) Shown() string {

@@ -20,20 +20,21 @@ import (
 // Waiting longer helps no replica to catch up, and would suspend reindexes and passes for good.
 const replicaGrace = 5 * time.Minute
 
-// ThrottleCheck returns why bulk work must wait now, or "". It may take as long as the allowed lag.
-type ThrottleCheck func(context.Context) string
+// ThrottleCheck returns why bulk work must wait now, or the zero value. It may take as long as the
+// allowed lag.
+type ThrottleCheck func(context.Context) api.Throttle
 
 // ThrottleChecks returns a check for each condition of a throttle.
 func ThrottleChecks(t config.Throttle, loader source.Loader) (checks []ThrottleCheck) {
 	if t.Query != "" {
-		checks = append(checks, func(ctx context.Context) string {
+		checks = append(checks, func(ctx context.Context) api.Throttle {
 			switch holds, err := runThrottleQuery(ctx, loader, t.Query); {
 			case err != nil: // an overloaded server may be the cause
-				return api.ThrottleQueryFails + ": " + summaryOf(err)
+				return api.ThrottleAfterError("the throttle query fails", err)
 			case holds:
-				return "the throttle query says so"
+				return api.Throttle{Why: "the throttle query says so"}
 			}
-			return ""
+			return api.Throttle{}
 		})
 	}
 
@@ -46,11 +47,11 @@ func ThrottleChecks(t config.Throttle, loader source.Loader) (checks []ThrottleC
 func replicaLagCheck(replica source.Replicated, limit time.Duration) ThrottleCheck {
 	var stuckSince time.Time
 	var stuckAt source.Position
-	return func(ctx context.Context) string {
+	return func(ctx context.Context) api.Throttle {
 		_, err := replica.ReaderOnReplica(ctx, limit)
 		if err == nil || errors.Is(err, errors.ErrUnsupported) {
 			stuckSince = time.Time{}
-			return ""
+			return api.Throttle{}
 		}
 
 		behind, lags := errors.AsType[source.ReplicaBehindError](err)
@@ -61,11 +62,11 @@ func replicaLagCheck(replica source.Replicated, limit time.Duration) ThrottleChe
 
 		switch {
 		case time.Since(stuckSince) >= replicaGrace:
-			return ""
+			return api.Throttle{}
 		case lags:
-			return fmt.Sprintf("the read replica lags by more than %s", limit)
+			return api.Throttle{Why: fmt.Sprintf("the read replica lags by more than %s", limit)}
 		}
-		return "the read replica's lag is unknown: " + summaryOf(err)
+		return api.ThrottleAfterError("the read replica's lag is unknown", err)
 	}
 }
 
@@ -85,11 +86,6 @@ func runThrottleQuery(ctx context.Context, loader source.Loader, sql string) (ho
 	return number > 0, nil
 }
 
-func summaryOf(err error) string {
-	doing, fault := kafkasync.FaultOf(err)
-	return doing + fault.Summary()
-}
-
 // checkThrottle checks that a pipeline's throttle query runs.
 func checkThrottle(ctx context.Context, cfg *config.Config, p config.Pipeline) []kafkasync.Finding {
 	if p.Throttle.Query == "" {
@@ -105,7 +101,7 @@ func checkThrottle(ctx context.Context, cfg *config.Config, p config.Pipeline) [
 
 	if err != nil {
 		return []kafkasync.Finding{finding.Error(finding.Throttle,
-			"the throttle query fails: "+summaryOf(err),
+			"the throttle query fails: "+kafkasync.Flatten(err).What,
 			"backfills and passes wait while it fails",
 			"set throttle.query to one SELECT that returns a boolean or a number")}
 	}

@@ -33,9 +33,9 @@ func TestThrottle_OnlyLagHoldsIndefinitely(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			check := replicaLagCheck(failingReplica{err: err}, time.Second)
-			first := check(t.Context())
+			first := check(t.Context()).Why
 			wait.For(t.Context(), replicaGrace)
-			if later := check(t.Context()); [2]bool{first != "", later != ""} != want {
+			if later := check(t.Context()).Why; [2]bool{first != "", later != ""} != want {
 				t.Errorf("%v: got %q and later %q, want reasons: %v", err, first, later, want)
 			}
 		})

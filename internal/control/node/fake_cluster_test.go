@@ -26,6 +26,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -229,7 +230,7 @@ func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 			{ID: "a", Address: "a:7480", Raft: "a:7400", Role: "leader", Reachable: true},
 			{ID: "b", Address: "b:7480", Raft: "b:7400", Role: "follower", Reachable: true},
 			{ID: "c", Raft: "c:7400", Role: "follower", LastError: api.LastErrorOf(&kafkasync.Fault{
-				What: "it does not respond", Err: errors.New("nothing is listening at c:7400"),
+				Kind: faultkind.NodeSilent, What: "it does not respond", Err: errors.New("nothing is listening at c:7400"),
 				Fix: "start the node: kafkasync run --node c; " +
 					"if the node is running, check why it is unreachable at c:7400",
 			})},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
@@ -25,7 +26,7 @@ func (n *Node) withThrottle(run runFunc, p config.Pipeline, db database.Source, 
 		return run
 	}
 
-	t := &throttle{log: log, set: func(why string) { n.stores.Registry().SetThrottled(p.Name, why) }}
+	t := &throttle{log: log, set: func(why api.Throttle) { n.stores.Registry().SetThrottled(p.Name, why) }}
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		loader := db.NewLoader(func() source.Position { return cluster.PipelineState(n.raft, p.Name).Position })
 		defer loader.Close(ctx)
@@ -52,18 +53,18 @@ func (n *Node) withThrottle(run runFunc, p config.Pipeline, db database.Source, 
 // throttle combines the results of a pipeline's checks.
 type throttle struct {
 	log *slog.Logger
-	set func(why string)
+	set func(why api.Throttle)
 
 	mu      sync.Mutex
-	reasons []string // by check
+	reasons []api.Throttle // by check
 }
 
-func (t *throttle) update(ctx context.Context, check int, why string) {
+func (t *throttle) update(ctx context.Context, check int, why api.Throttle) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 
 	for len(t.reasons) <= check {
-		t.reasons = append(t.reasons, "")
+		t.reasons = append(t.reasons, api.Throttle{})
 	}
 
 	before := cmp.Or(t.reasons...)
@@ -72,9 +73,9 @@ func (t *throttle) update(ctx context.Context, check int, why string) {
 	t.set(now)
 
 	switch {
-	case before == "" && now != "":
-		t.log.InfoContext(ctx, "bulk work is throttled", "why", now)
-	case before != "" && now == "":
+	case before.Why == "" && now.Why != "":
+		t.log.InfoContext(ctx, "bulk work is throttled", "why", now.Why)
+	case before.Why != "" && now.Why == "":
 		t.log.InfoContext(ctx, "bulk work is no longer throttled")
 	}
 }

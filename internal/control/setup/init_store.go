@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
@@ -213,7 +214,12 @@ func (s *draftStore) findJoinedTables(ctx context.Context, cfg *config.Config, p
 // isAboutMissingTable reports whether err, which may be nil, adds nothing to "the table is
 // missing". An error that does not name the table has another cause, such as a lost connection.
 func isAboutMissingTable(err error, table string) bool {
-	return err == nil || strings.Contains(err.Error(), table) && !strings.Contains(err.Error(), table+" is a view")
+	if err == nil {
+		return true
+	}
+
+	_, fault := kafkasync.FaultOf(err)
+	return fault.Kind != faultkind.View && strings.Contains(err.Error(), table)
 }
 
 // missingTableError returns the error for a store's table that is not among the visible tables.

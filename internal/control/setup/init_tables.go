@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/dburl"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -117,7 +118,9 @@ func (c *catalog) markUnpublishable(findings []Finding, router *route.Router) {
 		}
 
 		// The user did not write the table's rule; init added it temporarily to list the tables.
-		f.What, _, _ = strings.Cut(f.What, ", and its rule")
+		if f.Kind == faultkind.NoKey {
+			f.What = f.subject + " has no primary key"
+		}
 		f.Fix, _ = faults.CutSkipping(f.subject, f.Fix)
 		c.unpublishable[f.subject] = f.Finding
 	}

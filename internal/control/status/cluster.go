@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -133,7 +134,7 @@ func (c *Collector) leaderlessStatus(ctx context.Context, askedLeaderID string, 
 	case err != nil && !errors.Is(err, raftstate.ErrNoLeader): // the node is not ready for another reason, which may have a fix
 		doing, why := kafkasync.FaultOf(err)
 		why.What = fmt.Sprintf("node %s cannot reach a leader: %s%s", state.ID, doing, why.What)
-		fault = &why
+		fault = why.WithKind(cmp.Or(why.Kind, faultkind.NoLeader))
 	}
 
 	shows := pipeline.Waiting
@@ -166,7 +167,7 @@ func noLeaderFault(id, askedLeaderID string, nodes []api.Node, cause error) *kaf
 	}
 
 	voters := len(answer) + len(silent)
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: raftstate.ErrNoLeader}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, Kind: faultkind.NoLeader, Err: raftstate.ErrNoLeader}
 	switch majority := voters/2 + 1; {
 	case len(answer) < majority:
 		reached := "no other node"
@@ -217,8 +218,10 @@ func (c *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		switch {
 		case !asked:
 			node.LastError = api.LastErrorOf(notJoinedFault(m.ID))
+		case raftstate.IsRefusal(reply.Err):
+			node.LastError = api.LastErrorOf(raftstate.RefusalFault("it", state.ID, reply.Err).WithKind(faultkind.NodeRefused))
 		case reply.Err != nil:
-			node.LastError = api.LastErrorOf(cmp.Or(raftstate.RefusalFault("it", state.ID, reply.Err), unresponsiveFault(m, reply.Err)))
+			node.LastError = api.LastErrorOf(unresponsiveFault(m, reply.Err))
 		default:
 			node.Reachable = true
 			node.Lag = committed - min(committed, reply.Answer.Applied)
@@ -231,6 +234,7 @@ func (c *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 			// pipelines' errors already name those tables.
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 {
 				node.LastError = api.LastErrorOf(&kafkasync.Fault{
+					Kind: faultkind.ConfigLacksTables,
 					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: if the node is elected, "+
 						"it will transfer leadership to a node whose config file is complete", lacks),
 					Fix: "restart the node with the config file of the other nodes; or, if the omission is intended, " +
@@ -291,6 +295,7 @@ func clusterCommitIndex(state raftstate.Status, replies map[string]cluster.Reply
 func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
 	start := "kafkasync run --node " + m.ID
 	fault := &kafkasync.Fault{
+		Kind: faultkind.NodeSilent,
 		What: "it does not respond",
 		Err:  err,
 		Fix:  fmt.Sprintf("start the node: %s; if the node is running, check why it is unreachable at %s", start, m.Address),
@@ -313,6 +318,7 @@ func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
 
 func notJoinedFault(id string) *kafkasync.Fault {
 	return &kafkasync.Fault{
+		Kind: faultkind.NodeNotJoined,
 		What: "it was added to the cluster, but has not joined yet",
 		Fix:  "start the node: kafkasync run --node " + id,
 	}
@@ -334,6 +340,7 @@ func (c *Collector) checkConfiguredNodesAreMembers(members []raftstate.Member) e
 	}
 
 	return &kafkasync.Fault{
+		Kind: faultkind.ConfigHasMoreNodes,
 		What: fmt.Sprintf("the node's config file lists %d nodes, but the cluster has %d: the cluster does not include %s",
 			len(c.ListedPeers), len(members), human.ListUpTo(ids, len(ids))),
 		Fix: strings.Join(commands, " && ") + "; or remove the unwanted nodes from cluster.nodes, and restart this node",

@@ -42,7 +42,7 @@ func TestStatus_CombinesNodeReportsOnDelayedMessages(t *testing.T) {
 			Waiting:     3,
 			NextDue:     &due,
 			LateSeconds: 1,
-			LastError:   lastError("no", "", "").WithPrefix("node a: "),
+			LastError:   lastError("no", "", "").Of("node a"),
 		},
 		{Topic: "x", DelayMS: 9},
 	}

@@ -33,7 +33,7 @@ func mergeDelayReports(preferredNode string, all []nodeDelays) []api.Delay {
 	for _, of := range all {
 		for _, d := range of.delays {
 			if d.Error != "" && len(all) > 1 {
-				d.LastError = d.WithPrefix("node " + of.node + ": ")
+				d.LastError = d.Of("node " + of.node)
 			}
 
 			i, known := at[key{d.Topic, d.DelayMS}]

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -28,6 +29,7 @@ func (c *Collector) watchKafkaCluster(ctx context.Context) {
 		case id != first:
 			fault := &kafkasync.Fault{
 				Class: kafkasync.Wait,
+				Kind:  faultkind.KafkaMoved,
 				What:  fmt.Sprintf("kafka.brokers has led to another Kafka cluster (%s, before: %s), and the node may be using both", id, first),
 				Risk:  "consumers miss the messages that go to the other cluster",
 				Fix:   "once kafka.brokers leads only to the right cluster, restart every kafkasync process and consumer",

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -95,12 +96,14 @@ func (h *memberHistory) observe(self *cluster.SelfReport, committed uint64, now 
 		return self.Unfit
 	case h.shortRuns >= crashLoopRuns:
 		return &kafkasync.Fault{
+			Kind: faultkind.NodeRestarts,
 			What: fmt.Sprintf("it keeps restarting: none of its last %d runs has lasted a minute", crashLoopRuns),
 			Risk: risk,
 			Fix:  "see the end of each run in the node's log; if it gives no cause, check whether the node is killed for its memory or by a probe",
 		}
 	case !h.stuckSince.IsZero() && now.Sub(h.stuckSince) >= stuckAfter:
 		return &kafkasync.Fault{
+			Kind: faultkind.NodeStuck,
 			What: "it answers, but has stopped following the Raft log",
 			Risk: risk,
 			Fix:  "check the node's log and its disk; a restart is safe",

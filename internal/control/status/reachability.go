@@ -3,9 +3,6 @@ package status
 import (
 	"cmp"
 	"context"
-	"fmt"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -13,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -139,26 +137,33 @@ func (c *Collector) unreachableServersFault(state raftstate.Status, s pipeline.S
 		return nil
 	}
 
-	var whats, fixes []string
-	var cause string
+	var silent []kafkasync.Fault
 	for _, server := range []ProbeResult{found.Kafka, found.databaseProbeResult(s.Name)} {
-		if fault := server.AsFault(); server.Unreachable {
-			whats = append(whats, fault.What)
-			fixes = append(fixes, fault.Fix)
-			cause = cmp.Or(cause, fault.Cause, fault.What)
+		if server.Unreachable {
+			silent = append(silent, server.AsFault())
 		}
 	}
-	if len(whats) == 0 {
+	if len(silent) == 0 {
 		return nil
 	}
 
+	// The first server is the cause, and the second one a detail.
 	fault := &kafkasync.Fault{
-		What:  strings.Join(whats, "; and "),
-		Cause: cause,
-		Fix:   strings.Join(slices.DeleteFunc(fixes, func(fix string) bool { return fix == "" }), "; and "),
+		Kind:      silent[0].Kind,
+		What:      silent[0].What,
+		Operation: silent[0].Operation,
+		Cause:     cmp.Or(silent[0].Cause, silent[0].What),
+		RowData:   silent[0].RowData,
+		Fix:       silent[0].Fix,
 	}
+	for _, other := range silent[1:] {
+		fault.What += "; and " + other.What
+		fault.RowData = human.Join("; and ", fault.RowData, other.What)
+		fault.Fix = human.Join("; and ", fault.Fix, other.Fix)
+	}
+
 	if len(state.Nodes) > 1 {
-		fault.What = fmt.Sprintf("node %s: %s", state.ID, fault.What)
+		return api.LastErrorOf(fault).Of("node " + state.ID).Fault
 	}
 	return fault
 }

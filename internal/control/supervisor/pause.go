@@ -2,11 +2,13 @@ package supervisor
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -35,14 +37,15 @@ func (s *Supervisor) monitorWALUntilResumed(ctx context.Context, lease pipeline.
 
 	guard := retentionGuard{source: s.source, log: log, fix: ResumeCommand(s.name)}
 	return guard.pollRetainedWAL(ctx, lease, since, func(kept source.RetainedLog, err error) error {
-		risk := kept.Risk()
+		paused := pausedFault(s.name, since, kept.Risk())
 		switch {
 		case kafkasync.ClassOf(err) == kafkasync.Stop:
 			return fmt.Errorf("checking the WAL or binlog of the paused pipeline: %w", err)
 		case err != nil:
-			risk = "unknown, because the pipeline's database cannot be queried: " + err.Error()
+			paused.Risk = "unknown, because the pipeline's database cannot be queried"
+			paused.Err = errors.New(kafkasync.Flatten(err).What)
 		}
-		s.status.SetState(pipeline.Paused, pausedFault(s.name, since, risk))
+		s.status.SetState(pipeline.Paused, paused)
 		return nil
 	})
 }
@@ -53,6 +56,7 @@ func ResumeCommand(name string) string { return "kafkasync pipeline resume " + n
 func pausedFault(name string, since time.Time, risk string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
+		Kind:  faultkind.Paused,
 		What:  "paused by an operator since " + since.Format("2006-01-02 15:04:05 MST"),
 		Risk:  risk,
 		Fix:   ResumeCommand(name),

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -18,9 +19,11 @@ import (
 // being dropped.
 func PipelineNotInConfigFault(name string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s is no longer in the config file, so no node runs it", name),
-		Risk: "on Postgres, the pipeline's replication slot retains WAL, which can fill the database's disk",
-		Fix:  fmt.Sprintf("kafkasync pipeline drop %s --yes; or add the pipeline back to the config file", name),
+		Class: kafkasync.Stop,
+		Kind:  faultkind.Removed,
+		What:  fmt.Sprintf("pipeline %s is no longer in the config file, so no node runs it", name),
+		Risk:  "on Postgres, the pipeline's replication slot retains WAL, which can fill the database's disk",
+		Fix:   fmt.Sprintf("kafkasync pipeline drop %s --yes; or add the pipeline back to the config file", name),
 	}
 }
 
@@ -118,7 +121,9 @@ func (d *dropMarker) requireNotDropped(pipeline string, r storedState) error {
 // PipelineDroppedFault is the error of a pipeline that was dropped and is still in the config file.
 func PipelineDroppedFault(pipeline string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s was dropped", pipeline),
+		Class: kafkasync.Stop,
+		Kind:  faultkind.Dropped,
+		What:  fmt.Sprintf("pipeline %s was dropped", pipeline),
 		Fix: "remove the pipeline from the config file of every node; or restart every node to start the pipeline from scratch at " +
 			"the current position in the WAL or binlog",
 	}

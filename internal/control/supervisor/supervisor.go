@@ -7,12 +7,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -160,13 +160,14 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 
 // withResumeHint appends instructions for resuming a stopped pipeline to err's suggested fix. The
 // instructions are needed because a stopped pipeline does not resume by itself once the cause is
-// fixed. A fix that starts with "kafkasync recover" is left unchanged, because that command resumes
-// the pipeline.
+// fixed. A recovery needs none, because it resumes the pipeline.
 func withResumeHint(name string, err error) error {
 	doing, fault := kafkasync.FaultOf(err)
-	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
+	if fault.Fix == "" || fault.Kind == faultkind.NeedsRecovery {
 		return err
 	}
+
+	fault.Kind = faultkind.AwaitsResume
 	fault.Fix += "\nafterwards, restart the nodes if you changed the config file\n" +
 		"otherwise, if the pipeline stays stopped: " + ResumeCommand(name)
 	return fmt.Errorf("%s%w", doing, &fault)

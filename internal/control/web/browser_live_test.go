@@ -16,8 +16,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -206,16 +208,20 @@ func (v *visit) measureButtonsOnPhone() {
 // selectText checks that a selection neither holds up a change, nor is lost to another one.
 func (v *visit) selectText() {
 	const command = "kafkasync run --node b"
+	silent := func(what string) api.LastError {
+		return api.LastErrorOf(&kafkasync.Fault{Kind: faultkind.NodeSilent, What: what, Fix: command})
+	}
+
 	v.open(v.site)
 	v.click("#verdict h2", 2)
 	v.expect(`getSelection().toString().trim() === "All"`)
 
-	v.change(func(s *api.Status) { s.Cluster.Nodes[1].LastError = lastError("it does not respond", command) })
+	v.change(func(s *api.Status) { s.Cluster.Nodes[1].LastError = silent("it does not respond") })
 	v.awaitText("#verdict", "Node b does not respond")
 
 	v.click("#verdict pre", 1)
 	v.change(func(s *api.Status) {
-		s.Cluster.Nodes[1].LastError = lastError("it still does not respond", command)
+		s.Cluster.Nodes[1].LastError = silent("it still does not respond")
 	})
 	v.awaitText("#verdict", "Node b still does not respond")
 	v.expect(fmt.Sprintf(`getSelection().toString().trim() === %q`, command))

@@ -44,7 +44,6 @@ func newPage() (*page, error) {
 		"joined":  human.ListUpTo,
 		"steps":   splitIntoSteps,
 		"rate":    formatRate,
-		"reason":  health.WithoutCaptureError,
 	}).Parse(pageHTML)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the status page: %w", err)

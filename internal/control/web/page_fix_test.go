@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 )
 
 const touchLines = "- match: public.brands\n  publish: false\n  touches:\n" +
@@ -74,6 +75,7 @@ func statusWithButtons() api.Status {
 	s.Pipelines[0].Topics = map[string]string{"public.products": "products", "public.order_lines": "lines"}
 	s.Pipelines[1].LastError = lastError("the column name of public.categories is gone",
 		"correct the rule\nif you changed the config file: restart the nodes\nelse: kafkasync pipeline resume billing")
+	s.Pipelines[1].Fault.Kind = faultkind.AwaitsResume
 	s.Backfills[0].State = "paused"
 	s.Stores = exampleStores()
 	s.Stores[0].State = api.StoreFollowing

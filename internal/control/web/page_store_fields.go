@@ -138,10 +138,10 @@ func addPassFields(g *fieldGroup, passes *api.Reconciliation) {
 		g.add("Last pass", "began "+human.Seconds(passes.AgeSeconds)+" ago", result)
 	}
 	if passes.Pending != "" {
-		g.add("Next pass", "running or due", health.WithoutCaptureError(passes.Pending))
+		g.add("Next pass", "running or due", passes.Pending)
 	}
 	if passes.Regular != "" {
-		g.add("Passes", "repeat all the time", health.WithoutCaptureError(passes.Regular))
+		g.add("Passes", "repeat all the time", passes.Regular)
 	}
 }
 

@@ -333,7 +333,7 @@ func kafkaDownStatus() api.Status {
 		},
 		Pipelines: []api.Pipeline{
 			{Name: "shop", State: "waiting", LagSeconds: 30, LastError: away},
-			{Name: "billing", State: "waiting", LagSeconds: 30, LastError: away.WithPrefix("opening the sink: ")},
+			{Name: "billing", State: "waiting", LagSeconds: 30, LastError: away.Of("node a")},
 		},
 		Stores: []api.Store{{
 			Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, LastError: away,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
@@ -115,6 +116,7 @@ func (l *allowList) copyStruct(to, from reflect.Value) {
 func describePause(p *api.Pipeline) {
 	if p.Shown() == "paused" && p.Error != "" {
 		p.LastError = api.LastErrorOf(&kafkasync.Fault{
+			Kind: faultkind.Paused,
 			What: "paused by an operator since " + p.PausedSince.Format(time.DateTime+" MST"),
 			Fix:  api.Resume{Pipeline: p.Name}.CommandLine(),
 		})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -137,6 +138,7 @@ func (r *rule) chooseKeyAndPayload(table string, columns, primaryKey []string) (
 	if len(key) == 0 {
 		return nil, nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
+			Kind:  faultkind.NoKey,
 			What:  fmt.Sprintf("%s has no primary key, and its rule in the config file (match: %s) specifies no key columns", table, r.Match),
 			Fix:   "run kafkasync check, which says how to give the table a key; or set skip: true in a rule for the table",
 		}

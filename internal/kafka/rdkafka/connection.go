@@ -8,6 +8,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
 
@@ -99,9 +100,11 @@ func (c ClientSettings) ExplainConnectionError(err error) *kafkasync.Fault {
 		fault.Fix = "wait: the client reconnects. If this recurs, set reconnect.backoff.ms to 1000 " + c.PropertiesPlace +
 			", or use a larger MSK broker type"
 	case IsAuthFailure(err) && usesIAM(c.Properties):
+		fault.Kind = faultkind.KafkaLogin
 		fault.What = kafka + " rejects the credentials"
 		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, use the IAM port in the broker addresses, and check kafka.aws_iam_region"
 	case IsAuthFailure(err):
+		fault.Kind = faultkind.KafkaLogin
 		fault.What = kafka + " rejects the credentials"
 		fault.Fix = "correct the sasl.* properties " + c.PropertiesPlace + ", and restart the process: the password is read only at startup"
 	case IsCode(err, ck.ErrSsl):
@@ -141,6 +144,7 @@ func (c ClientSettings) UnreachableFault(err error) *kafkasync.Fault {
 
 	return &kafkasync.Fault{
 		Class:       kafkasync.Wait,
+		Kind:        faultkind.KafkaUnreachable,
 		What:        "Kafka at " + strings.Join(c.Brokers, ",") + " is unreachable",
 		Err:         err,
 		Fix:         fix,

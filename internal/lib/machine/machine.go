@@ -9,6 +9,7 @@ import (
 	"syscall"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 )
 
 const (
@@ -27,7 +28,7 @@ func DiskFault(dir string) *kafkasync.Fault {
 
 // diskFaultOf allows for the file systems that report no size, or have no fixed number of inodes.
 func diskFaultOf(dir string, disk *syscall.Statfs_t) *kafkasync.Fault {
-	fault := &kafkasync.Fault{Risk: "the node exits when it cannot write its Raft log"}
+	fault := &kafkasync.Fault{Kind: faultkind.DiskFull, Risk: "the node exits when it cannot write its Raft log"}
 
 	switch {
 	case disk.Blocks > 0 && disk.Bavail*uint64(disk.Bsize) < minFreeBytes:
@@ -50,6 +51,7 @@ func DescriptorFault() *kafkasync.Fault {
 	}
 
 	fault := &kafkasync.Fault{
+		Kind: faultkind.NoDescriptors,
 		What: fmt.Sprintf("the process has run out of file descriptors: its limit is %d", limit.Cur),
 		Risk: "new connections to the database, Kafka and the other nodes fail, with errors that may blame those",
 		Fix:  "raise the limit (LimitNOFILE in a systemd unit, or ulimit -n), and restart the node",

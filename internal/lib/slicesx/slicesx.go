@@ -48,3 +48,24 @@ func Set[T comparable](all []T) map[T]bool {
 	}
 	return set
 }
+
+// GroupBy groups elements by the key that kindOf returns, in order of first appearance. It skips
+// elements for which kindOf returns false.
+func GroupBy[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (groups [][]*T) {
+	at := map[K]int{}
+	for i := range all {
+		kind, has := kindOf(&all[i])
+		if !has {
+			continue
+		}
+
+		group, known := at[kind]
+		if !known {
+			group = len(groups)
+			groups = append(groups, nil)
+			at[kind] = group
+		}
+		groups[group] = append(groups[group], &all[i])
+	}
+	return groups
+}

@@ -122,16 +122,16 @@ func Warnings(kind Kind, generation string, faults ...kafkasync.Fault) (all Set)
 func Describe(err error) Text {
 	if failed, ok := errors.AsType[*DocumentError](err); ok {
 		t := Describe(fmt.Errorf("writing a document: %w", failed.Err))
-		t.RowData = join("; ", t.RowData, fmt.Sprintf("the document is %q", failed.ID))
+		t.RowData = human.Join("; ", t.RowData, fmt.Sprintf("the document is %q", failed.ID))
 		return t
 	}
 
 	flat := kafkasync.Flatten(err)
 	t := TextOf(&flat)
 
-	if doing, _ := kafkasync.FaultOf(err); t.Step && doing != "" && strings.HasPrefix(t.What, doing) {
+	if doing, f := kafkasync.FaultOf(err); t.Step && doing != "" && f.Operation != "" {
 		t.Operation = strings.TrimSuffix(doing, ": ")
-		t.What = strings.TrimPrefix(t.What, doing)
+		t.What = f.Operation
 	}
 	if isFromNetwork(t.RowData, err) {
 		t.Detail, t.RowData = t.RowData, ""

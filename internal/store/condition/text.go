@@ -2,17 +2,20 @@ package condition
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
 // Text describes some trouble. Only RowData may quote a row, such as its id or a value. Nobody
 // knows what a server puts into an error, so all of a server's words count as row data.
 type Text struct {
+	// Reason is the kind of the fault that the text describes, if it has one.
+	Reason kafkasync.FaultKind `json:"reason,omitempty"`
+
 	Operation string `json:"operation,omitempty"` // what was being done, if What does not say so
-	// What is the headline: one sentence in kafkasync's words. "it" at its start is the store.
+	// What is the headline: one sentence in kafkasync's words.
 	What    string `json:"what"`
 	Detail  string `json:"detail,omitempty"`
 	RowData string `json:"row_data,omitempty"`
@@ -27,32 +30,31 @@ type Text struct {
 	Redacted bool `json:"redacted,omitempty"`
 }
 
-// TextOf converts a flattened fault. Its fields say which part of What is kafkasync's, and a fault
-// without advice is an error that kafkasync has at most wrapped.
+// TextOf converts a flattened fault. A fault without advice is an error that kafkasync has at most
+// wrapped, so only its operation is in kafkasync's words.
 func TextOf(f *kafkasync.Fault) Text {
-	t := Text{What: f.What, Risk: f.Risk, Fix: f.Fix}
-	advised := f.Risk != "" || f.Fix != ""
+	t := Text{Reason: f.Kind, Risk: f.Risk, Fix: f.Fix}
+	isForeign := f.Verbatim || f.Risk == "" && f.Fix == ""
 
-	t.Step = f.Operation != "" && (f.Verbatim || !advised) && strings.Contains(f.What, f.Operation+": ")
-	t.Opaque = !t.Step && (f.Verbatim || !advised)
-
-	own := f.Cause
-	if t.Step {
-		own = f.Operation
+	if isForeign && f.Operation != "" && f.Cause != "" {
+		t.Step = true
+		t.Operation = f.Subject
+		t.What = f.Operation
+		t.RowData = human.Join(": ", f.Cause, f.RowData)
+		return t
 	}
 
-	if before, after, found := strings.Cut(f.What, own); found && own != "" {
-		t.Operation = strings.TrimSuffix(before, ": ")
-		t.What = own
-		t.RowData = strings.TrimPrefix(after, ": ")
-	}
+	t.Opaque = isForeign
+	t.Operation = human.Join(": ", f.Subject, f.Operation)
+	t.What = cmp.Or(f.Cause, f.What)
+	t.RowData = f.RowData
 	return t
 }
 
 // Fault is the inverse of TextOf.
 func (t *Text) Fault() *kafkasync.Fault {
 	f := &kafkasync.Fault{
-		What:      join(": ", t.Operation, t.What, t.Detail, t.RowData),
+		What:      human.Join(": ", t.Operation, t.What, t.Detail, t.RowData),
 		Operation: t.Operation,
 		Risk:      t.Risk,
 		Fix:       t.Fix,
@@ -60,11 +62,12 @@ func (t *Text) Fault() *kafkasync.Fault {
 
 	switch {
 	case t.Step:
-		f.Operation = join(": ", t.Operation, t.What)
-		f.Cause = join(": ", t.Detail, t.RowData)
+		f.Operation = human.Join(": ", t.Operation, t.What)
+		f.Cause = human.Join(": ", t.Detail, t.RowData)
 		f.Verbatim = t.Risk != "" || t.Fix != ""
 	case f.What != t.What:
 		f.Cause = t.What
+		f.RowData = human.Join(": ", t.Detail, t.RowData)
 	}
 	return f
 }
@@ -84,7 +87,9 @@ func (t *Text) Headline() string {
 }
 
 // Details returns what the headline leaves out, apart from the risk and the fix.
-func (t *Text) Details() string { return join(": ", t.Operation, join("; ", t.Detail, t.RowData)) }
+func (t *Text) Details() string {
+	return human.Join(": ", t.Operation, human.Join("; ", t.Detail, t.RowData))
+}
 
 // Cause is equal for the texts of one failure, whichever operation it has hit.
 func (t *Text) Cause() string {
@@ -97,7 +102,7 @@ func (t *Text) Cause() string {
 // WithoutRowData returns the text that an event may keep.
 func (t *Text) WithoutRowData() Text {
 	if t.Opaque {
-		return Text{What: "an error whose text can quote row data", Risk: t.Risk, Fix: t.Fix, Redacted: true}
+		return Text{Reason: t.Reason, What: "an error whose text can quote row data", Risk: t.Risk, Fix: t.Fix, Redacted: true}
 	}
 
 	public := *t
@@ -108,17 +113,14 @@ func (t *Text) WithoutRowData() Text {
 
 // Because returns the text with another text as its cause, and with the fix for that cause.
 func (t Text) Because(cause *Text) Text {
+	t.Reason = cause.Reason
 	t.Fix = cmp.Or(cause.Fix, t.Fix)
-	t.Detail = join(": ", cause.Operation, cause.What, cause.Detail)
+	t.Detail = human.Join(": ", cause.Operation, cause.What, cause.Detail)
 	t.RowData = cause.RowData
 
 	if cause.Opaque {
-		t.RowData = join(": ", t.Detail, t.RowData)
+		t.RowData = human.Join(": ", t.Detail, t.RowData)
 		t.Detail = ""
 	}
 	return t
-}
-
-func join(separator string, parts ...string) string {
-	return strings.Join(slices.DeleteFunc(parts, func(part string) bool { return part == "" }), separator)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -67,7 +68,7 @@ func (t *tableTarget) schemaMismatchError(ctx context.Context, what string) erro
 	if t.mayHaveTenants() { // checkSchema knows only the columns of most tenants
 		fix = "if a migration has given only some tenants the column, add it to the table; otherwise " + fix
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
+	return &kafkasync.Fault{Class: kafkasync.Wait, Kind: faultkind.AwaitsReindex, What: what, Fix: fix}
 }
 
 // schemaProblems collects what is wrong with the table, and the statements that fix it.

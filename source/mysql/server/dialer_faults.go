@@ -13,6 +13,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
@@ -61,11 +62,13 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 		}
 		if strings.HasSuffix(d.address.currentPassword(), "\n") {
 			return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password, which ends with a line break", d.address.user),
-				fmt.Sprintf("remove the line break from source.%s.password, or from the variable that it refers to, and restart the node", d.Flavour))
+				fmt.Sprintf("remove the line break from source.%s.password, or from the variable that it refers to, and restart the node", d.Flavour)).
+				WithKind(faultkind.DatabaseLogin)
 		}
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password", d.address.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node (or update its ${file:...}); "+
-				"if the user does not exist, create it as described in docs/get-started/mysql.md", d.Flavour))
+				"if the user does not exist, create it as described in docs/get-started/mysql.md", d.Flavour)).
+			WithKind(faultkind.DatabaseLogin)
 	case erPluginNotLoaded: // MySQL 8.4 disables mysql_native_password, and 9.0 removes it
 		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s has an authentication plugin that the server has not loaded", d.address.user),
 			d.adviceToSwitchAuthPlugin())

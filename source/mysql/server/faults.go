@@ -9,6 +9,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
@@ -118,7 +119,8 @@ func FaultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 	case has("max_allowed_packet"):
 		return faults.NewRetryableFault("a binlog event is larger than the server's max_allowed_packet", AdviceToSetVariable("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
-		return StopFault("the server cannot read its own binlog", "the changes in the damaged file", FixNewSlot), true
+		damaged := StopFault("the server cannot read its own binlog", "the changes in the damaged file", FixNewSlot)
+		return damaged.WithKind(faultkind.NeedsRecovery), true
 	}
 
 	return StopFault("the server refuses to send its binlog",
@@ -132,7 +134,7 @@ func BinlogPurgedFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has purged binlog files that are still needed", Risk: "changes between the last checkpoint and the " +
 			"beginning of the server's binlog",
-		Fix: FixNewSlot, Err: missing,
+		Kind: faultkind.NeedsRecovery, Fix: FixNewSlot, Err: missing,
 	}
 }
 

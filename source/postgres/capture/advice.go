@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -59,7 +60,7 @@ func missingKeyFault(sel source.Selector, t *catalog.Table) *kafkasync.Fault {
 				faults.PrimaryKeyCaveat))
 	case slicesx.ContainsAll(t.IdentityColumns(), key): // another program may need REPLICA IDENTITY FULL
 		return faults.NewRetryableFault(what+", and its rule names no key", faults.AdviseSkipping(sel, t.Name,
-			fmt.Sprintf("set key: %s in a rule for %s", quote.ConfigList(key), quote.Name(t.Name))))
+			fmt.Sprintf("set key: %s in a rule for %s", quote.ConfigList(key), quote.Name(t.Name)))).WithKind(faultkind.NoKey)
 	case t.Kind == 'p':
 		return faults.NewRetryableFault(what+", and is partitioned", faults.AdviseSkipping(sel, t.Name,
 			"give the table a primary key, because new partitions inherit no other replica identity"))

@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -298,5 +299,5 @@ func withOnlyKeyword(quoted string) string { return "ONLY " + quoted }
 // MissingPublicationError returns the error for a slot whose publication does not exist.
 func MissingPublicationError(name string) error {
 	return source.WrapInLostError(server.StopFault("changes made after the publication was dropped are not published", faults.NewSlot,
-		"the publication %s no longer exists", name))
+		"the publication %s no longer exists", name).WithKind(faultkind.NeedsRecovery))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 )
 
 // Session is a connection that keeps no state on the server, and so works through a pooler in
@@ -65,7 +66,7 @@ func (c *Connector) Open(ctx context.Context) (_ *Session, err error) {
 	}
 
 	if s.conn, err = login(ctx, cfg); err != nil {
-		if fault, ok := errors.AsType[*kafkasync.Fault](err); ok && fault.Fix == fixPooler {
+		if fault, ok := errors.AsType[*kafkasync.Fault](err); ok && fault.Kind == faultkind.Pooler {
 			fault.What = "the connection pooler rejects a parameter of the URL"
 			fault.Fix = "remove the parameter from source.postgres.url"
 		}

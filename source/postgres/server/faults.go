@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
@@ -146,7 +147,9 @@ func LostWALFault(err error) *kafkasync.Fault {
 		return nil
 	}
 
-	lost := func(what string) *kafkasync.Fault { return StopFault(RiskSlotGone, faults.NewSlot, "%s", what) }
+	lost := func(what string) *kafkasync.Fault {
+		return StopFault(RiskSlotGone, faults.NewSlot, "%s", what).WithKind(faultkind.NeedsRecovery)
+	}
 	switch pg.Code {
 	case "55000":
 		if text := pg.Message + " " + pg.Detail; !strings.Contains(text, "invalidated") && !strings.Contains(text, "can no longer") {
@@ -211,7 +214,7 @@ func faultForSQLState(code string) *kafkasync.Fault {
 	switch code {
 	case "08P01":
 		return faults.NewRetryableFault("the server does not support the replication protocol; is it a connection pooler?",
-			fixPooler)
+			fixPooler).WithKind(faultkind.Pooler)
 	case "0A000":
 		return faults.NewRetryableFault("the server does not support this operation; is it a standby running Postgres 15 or earlier?",
 			fixStandby)
@@ -276,7 +279,8 @@ func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 // Decoding reads the catalog as of each change, so recreating the publication does not help.
 func walOlderThanPublicationFault() *kafkasync.Fault {
 	return StopFault("changes written while the publication did not exist are not published", faults.NewSlot,
-		"the server cannot decode a change in the WAL, because the publication did not exist when the change was written")
+		"the server cannot decode a change in the WAL, because the publication did not exist when the change was written").
+		WithKind(faultkind.NeedsRecovery)
 }
 
 // HasSQLState reports whether err is a server error with the given SQLSTATE.

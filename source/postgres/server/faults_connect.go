@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -56,20 +57,22 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	case "08P01":
 		if strings.Contains(pg.Message, "startup parameter") {
 			// Postgres accepts all our startup parameters, so this error comes from a pooler.
-			return faults.NewRetryableFault("the URL points to a connection pooler, not to Postgres itself", fixPooler)
+			return faults.NewRetryableFault("the URL points to a connection pooler, not to Postgres itself", fixPooler).WithKind(faultkind.Pooler)
 		}
 	case "28P01":
 		fix := "set source.postgres.password to the role's password and restart kafkasync (or update its ${file:...}), or ALTER ROLE " + role + " PASSWORD '...';"
 		if cfg.Password == "" {
-			return faults.NewRetryableFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
+			return faults.NewRetryableFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix).
+				WithKind(faultkind.DatabaseLogin)
 		}
 		if strings.HasSuffix(cfg.Password, "\n") {
 			return faults.NewRetryableFault(fmt.Sprintf("the server rejects the password of role %s, which ends with a line break", cfg.User),
-				"remove the line break from source.postgres.password, or from the variable that it refers to, and restart kafkasync")
+				"remove the line break from source.postgres.password, or from the variable that it refers to, and restart kafkasync").
+				WithKind(faultkind.DatabaseLogin)
 		}
 		// The server does not tell the client whether the password is wrong or expired.
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
-			fix+" -- if it has expired: "+SQLToDisablePasswordExpiry(cfg.User))
+			fix+" -- if it has expired: "+SQLToDisablePasswordExpiry(cfg.User)).WithKind(faultkind.DatabaseLogin)
 	case "28000":
 		return authorizationFault(pg, cfg)
 	case "3D000":
@@ -173,7 +176,7 @@ func networkFault(err error) *kafkasync.Fault {
 	}
 
 	if errors.Is(err, ErrPooled) {
-		return faults.NewRetryableFault("there is a connection pooler in front of the server", fixPooler)
+		return faults.NewRetryableFault("there is a connection pooler in front of the server", fixPooler).WithKind(faultkind.Pooler)
 	}
 	if fault := tlsFault(err); fault != nil {
 		return fault

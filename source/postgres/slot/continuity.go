@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -93,7 +94,8 @@ func (h History) Prove(slot *State, p Progress) source.Verdict {
 
 	promoted := h.Server.Timeline > at.Timeline
 	related := func(risk, fix, format string, args ...any) source.Verdict {
-		return source.Verdict{Continuity: source.Related, Err: source.WrapInLostError(server.StopFault(risk, fix, format, args...))}
+		fault := server.StopFault(risk, fix, format, args...).WithKind(faultkind.NeedsRecovery)
+		return source.Verdict{Continuity: source.Related, Err: source.WrapInLostError(fault)}
 	}
 	const skipped, readBefore = "changes between the checkpoint and the slot's position are not published",
 		"another client has read the slot, or the slot was recreated"

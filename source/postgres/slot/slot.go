@@ -22,6 +22,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -195,8 +196,9 @@ func (s *Slot) RequireUsable(slot *State) error {
 // RequireNotInvalidated rejects a slot that was invalidated.
 func (s *State) RequireNotInvalidated() error {
 	if why := s.WhyUnreadable(); why != "" {
+		fault := server.StopFault(server.RiskSlotGone, faults.NewSlot, "the replication slot %s was invalidated: %s", s.Name, why)
 		return &source.LostError{
-			Err:      server.StopFault(server.RiskSlotGone, faults.NewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
+			Err:      fault.WithKind(faultkind.NeedsRecovery),
 			Overflow: s.WALStatus == "lost" && !s.Conflicting, Final: true,
 		}
 	}
@@ -221,7 +223,7 @@ func missingSlotAdvice(inactive []string) string {
 func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Position, before string) error {
 	fault := server.StopFault(server.RiskSlotGone, faults.NewSlot, "the replication slot %s no longer exists", s.Name)
 	if at.Timeline == 0 {
-		return fault
+		return fault.WithKind(faultkind.NeedsRecovery)
 	}
 
 	id, err := server.Identify(ctx, conn.PgConn())
@@ -251,7 +253,7 @@ func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Posit
 	if len(inactive) > 0 {
 		return fault // no LostError: next to a new slot, the old one would fill the disk
 	}
-	return &source.LostError{Err: fault, Overflow: s.atRisk.Load()}
+	return &source.LostError{Err: fault.WithKind(faultkind.NeedsRecovery), Overflow: s.atRisk.Load()}
 }
 
 // StoredName returns the name of the slot that the pipeline last read, or "" if unknown. The name

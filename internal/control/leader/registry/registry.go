@@ -174,13 +174,14 @@ func (r *Registry) Group(store, generation string) string {
 	return record.ConsumerGroupName(r.Config.Name, store, generation)
 }
 
-// SetThrottled records why a pipeline's bulk work must wait; "" releases it.
-func (r *Registry) SetThrottled(pipeline, why string) {
+// SetThrottled records why a pipeline's bulk work must wait; the zero value releases it.
+func (r *Registry) SetThrottled(pipeline string, t api.Throttle) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
-	t := r.throttles[pipeline]
-	if (t.Why == "") != (why == "") {
+	before := r.throttles[pipeline]
+	t.Since = before.Since
+	if (t.Why == "") != (before.Why == "") {
 		t.Since = time.Now().UTC().Truncate(time.Millisecond)
 		for _, e := range r.stores {
 			r.wakeLocked(e)
@@ -188,7 +189,6 @@ func (r *Registry) SetThrottled(pipeline, why string) {
 		r.changed.Broadcast()
 	}
 
-	t.Why = why
 	r.throttles[pipeline] = t
 }
 

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
@@ -28,8 +26,7 @@ func (r *Registry) ClassifyTables(gen *record.Generation, m *supervisor.Pipeline
 		case gen.Definition.Tenants.Owns(table), slices.Contains(covered, table): // see UncapturedTenants
 			return ""
 		case reasons[table] != nil:
-			_, fault := kafkasync.FaultOf(reasons[table])
-			return api.ReasonNotCaptured + ": " + fault.What
+			return "the table is not captured" // the table's own problem says why
 		}
 		return "the table is not captured yet"
 	})

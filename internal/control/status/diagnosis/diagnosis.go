@@ -3,10 +3,10 @@
 package diagnosis
 
 import (
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -63,7 +63,7 @@ func Conditions(f *Facts) condition.Set {
 
 // unblockReindex replaces the advice to wait for the reindex, if the reindex cannot finish.
 func unblockReindex(all condition.Set) {
-	awaitsReindex := func(c *condition.Condition) bool { return strings.HasSuffix(c.Fix, record.FixReindexing) }
+	awaitsReindex := func(c *condition.Condition) bool { return c.Reason == faultkind.AwaitsReindex }
 
 	obstacle := all.First(func(c *condition.Condition) bool {
 		return c.Stops() && c.Fix != "" && !awaitsReindex(c) && (c.Next || c.Generation == "")
@@ -74,7 +74,7 @@ func unblockReindex(all condition.Set) {
 
 	for i := range all {
 		if c := &all[i]; awaitsReindex(c) {
-			c.Fix = strings.TrimSuffix(c.Fix, record.FixReindexing) + "the reindex cannot finish by itself\n" + obstacle.Fix
+			c.Fix = "the reindex cannot finish by itself\n" + obstacle.Fix
 		}
 	}
 }

@@ -135,7 +135,7 @@ func measuredCauses() map[condition.Kind]cause {
 			f.Store.Drift = &api.Drift{Recent: true, Examples: examples}
 		},
 		condition.Throttled: func(f *Facts, _ *record.Generation) {
-			f.Store.Throttle = &api.Throttle{Why: api.ThrottleQueryFails + ": " + rowData}
+			f.Store.Throttle = new(api.ThrottleAfterError("the throttle query fails", errors.New(rowData)))
 		},
 		condition.Differs: func(f *Facts, _ *record.Generation) {
 			f.Store.Verification = &record.Verification{

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -35,6 +36,7 @@ func lostData(f *Facts) condition.Set {
 	case live != nil && live.HasLostData():
 		gen = live
 		text.What = live.Outdated + ", so search results are incomplete until the reindex has finished"
+		text.Reason = faultkind.AwaitsReindex
 		text.Fix = record.FixReindexing
 
 	default:
@@ -55,7 +57,8 @@ func moved(f *Facts) condition.Set {
 	return found(condition.Moved, condition.Blocks, live.Name, condition.Text{
 		What: "the store's index or pipeline was changed in the config file, " +
 			"so the previous index is not updated while the new index is loading",
-		Fix: record.FixReindexing,
+		Fix:    record.FixReindexing,
+		Reason: faultkind.AwaitsReindex,
 	})
 }
 
@@ -114,6 +117,7 @@ func failingTenants(f *Facts) (all condition.Set) {
 		what := "the query fails for"
 		if next := f.Record.Next; next != nil && next.Definition.Query != gen.Definition.Query {
 			what = "the previous query fails for"
+			cause.Reason = faultkind.AwaitsReindex
 			cause.Fix = record.FixReindexing
 		}
 

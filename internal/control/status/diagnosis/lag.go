@@ -50,8 +50,7 @@ func ExplainStage(s *api.Store) (detail, fix string) {
 	case api.StageUpstream:
 		return "", "see the store that writes the query's table in 'kafkasync store list'"
 	case api.StageThrottle:
-		detail, _ = cmp.Or(s.Throttle, &api.Throttle{}).Reason()
-		return detail, "remove the cause of the throttle, and the work continues by itself"
+		return cmp.Or(s.Throttle, &api.Throttle{}).Reason(), "remove the cause of the throttle, and the work continues by itself"
 	default:
 		detail, fix = DescribeBottleneck(s.WaitingFor)
 		if detail != "" {

@@ -119,11 +119,12 @@ func throttled(s *api.Store, now time.Time) condition.Set {
 	}
 
 	text := condition.Text{
-		What: "it is throttled",
-		Risk: ThrottleEffect,
-		Fix:  "remove the cause, and the work continues by itself; or change the pipeline's throttle setting, and restart the nodes",
+		What:    "it is throttled",
+		Risk:    ThrottleEffect,
+		Fix:     "remove the cause, and the work continues by itself; or change the pipeline's throttle setting, and restart the nodes",
+		Detail:  s.Throttle.Reason(),
+		RowData: s.Throttle.RowData,
 	}
-	text.Detail, text.RowData = s.Throttle.Reason()
 
 	return found(condition.Throttled, condition.Warns, "", text)
 }

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -25,7 +27,7 @@ func reported(f *Facts) (all condition.Set) {
 
 		for _, c := range r.Conditions {
 			if c.Stops() && r.Reach.Stalled && !allStop {
-				c.Operation = strings.TrimSuffix("in process "+r.Process+": "+c.Operation, ": ")
+				c.Operation = human.Join(": ", "in process "+r.Process, c.Operation)
 			}
 			all = all.With(f.accept(c, r)...)
 		}
@@ -45,18 +47,19 @@ func (f *Facts) accept(c condition.Condition, reporter *record.Report) condition
 		c.Effect = condition.Blocks
 	}
 
-	c.Fix = f.fixForConfigFile(c.Fix)
+	c.Fix = f.fixForConfigFile(&c.Text)
 	return condition.Set{c}
 }
 
 // fixForConfigFile rewrites the advice of package consumer, which names the fields of its Go API,
 // and assumes an external Kafka.
-func (f *Facts) fixForConfigFile(fix string) string {
-	if f.Embedded && strings.Contains(fix, "Config.Brokers") {
+func (f *Facts) fixForConfigFile(t *condition.Text) string {
+	if f.Embedded && t.Reason == faultkind.KafkaUnreachable {
 		return "check the node's log for errors of the embedded broker; if the problem persists, restart the node"
 	}
 
 	// Each reindex has a group of its own, so an ACL must cover them all.
+	fix := t.Fix
 	groups := quote.Flag("--group", f.Cluster+"-store-")
 	if command, _, isACL := strings.Cut(fix, groups); isACL {
 		fix = command + groups + " --resource-pattern-type prefixed --operation Read --operation Delete"

@@ -95,7 +95,7 @@ func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*ap
 		sent[b.Table] = true
 	}
 
-	for _, gaps := range groupBy(s.Gaps, func(g *api.Gap) (closing, has bool) {
+	for _, gaps := range slicesx.GroupBy(s.Gaps, func(g *api.Gap) (closing, has bool) {
 		return g.Closing, g.Pipeline == p.Name && g.IsInitialSnapshot() && !sent[g.Table]
 	}) {
 		tables := slicesx.Map(gaps, func(g *api.Gap) string { return api.TableLabel(g.Table, g.Count) })

@@ -27,7 +27,7 @@ func (p *Problem) mergeRisk(other *Problem) {
 	}
 
 	var risks []string
-	for _, alike := range groupBy(p.blocked, func(s **api.Store) (string, bool) { return riskToDocuments(*s, ""), true }) {
+	for _, alike := range slicesx.GroupBy(p.blocked, func(s **api.Store) (string, bool) { return riskToDocuments(*s, ""), true }) {
 		names := slicesx.Map(alike, func(s **api.Store) string { return (*s).Name })
 
 		whose := " of " + formatStoreNames(names)

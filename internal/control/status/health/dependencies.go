@@ -20,7 +20,6 @@ func describeTableTracking(tables []api.StoreTable) (all []ProgressLine) {
 	groups := [][]api.StoreTable{nil} // the traced tables come first
 	for _, t := range tables {
 		at := 0
-		t.Reason = WithoutCaptureError(t.Reason)
 		if t.Mode != api.TableTraced {
 			at = slices.IndexFunc(groups, func(g []api.StoreTable) bool { return len(g) > 0 && g[0].Reason == t.Reason })
 		}

@@ -28,7 +28,7 @@ func unreachable(risk, words string) error {
 // kafkaDownStatus returns a status in which every component waits for Kafka, each with a different error
 // message.
 func kafkaDownStatus() api.Status {
-	late := api.LastErrorOf(unreachable("delay messages come late", "2/2 brokers are down")).WithPrefix("node b: ")
+	late := api.LastErrorOf(unreachable("delay messages come late", "2/2 brokers are down")).Of("node b")
 	return api.Status{
 		Cluster: api.Cluster{
 			ID:     "6c1e",
@@ -70,7 +70,7 @@ func TestEvaluate_PutsRootCauseInHeadlineAndRestOfErrorInDetail(t *testing.T) {
 	}{
 		{of(unreachable("", driverError)), "Kafka at 127.0.0.1:25036 is unreachable", driverError},
 		{
-			of(during("opening the log", during("connecting", refused))).WithPrefix("node a: "),
+			of(during("opening the log", during("connecting", refused))).Of("node a"),
 			"the server refuses the password of role cdc", "node a: opening the log: connecting: FATAL",
 		},
 		{
@@ -165,7 +165,7 @@ func TestProblem_MergeKeepsAllSuggestedRemedies(t *testing.T) {
 }
 
 func TestProblem_KeepsNodesApart(t *testing.T) {
-	silent := lastError("it does not respond", "", "start it")
+	silent := silentNode()
 	s := api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", LastError: silent}, {ID: "c", LastError: silent}}}}
 	if got := health.Evaluate(diagnosistest.Status(s), time.Now()).Problems; len(got) != 2 {
 		t.Errorf("got %+v, want a problem for each node", got)

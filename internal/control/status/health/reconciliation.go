@@ -18,7 +18,7 @@ func describeLastPass(r *api.Reconciliation) []ProgressLine {
 		return []ProgressLine{{Text: text, Share: -1}}
 	}
 
-	text := "is reconciled with its query (" + WithoutCaptureError(cmp.Or(r.Regular, r.Pending)) + "): "
+	text := "is reconciled with its query (" + cmp.Or(r.Regular, r.Pending) + "): "
 	if r.AgeSeconds < 0 {
 		text += "no reconciliation has finished yet"
 	} else {

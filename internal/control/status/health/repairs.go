@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
@@ -22,7 +23,7 @@ type RepairSum struct {
 // SummarizeRepairs groups repairs by pipeline, cause and state, and keeps their order. If a table
 // has several repairs, its rows are counted only once, because one backfill performed them all.
 func SummarizeRepairs(all []api.Repair) (sums []RepairSum) {
-	for _, group := range groupBy(all, func(r *api.Repair) ([3]string, bool) { return [3]string{r.Pipeline, r.Cause, r.State}, true }) {
+	for _, group := range slicesx.GroupBy(all, func(r *api.Repair) ([3]string, bool) { return [3]string{r.Pipeline, r.Cause, r.State}, true }) {
 		s := RepairSum{Pipeline: group[0].Pipeline, Cause: group[0].Cause, State: group[0].State}
 		for _, r := range slices.CompactFunc(group, func(a, b *api.Repair) bool { return a.Table == b.Table }) {
 			s.Tables = append(s.Tables, api.TableLabel(r.Table, r.Count))
@@ -47,7 +48,7 @@ func SummarizeGaps(all []api.Gap) (sums []GapSum) {
 		return kind, !g.IsInitialSnapshot() && !g.ShouldListAsProblem()
 	}
 
-	for _, gaps := range groupBy(all, kindOf) {
+	for _, gaps := range slicesx.GroupBy(all, kindOf) {
 		sum, _ := kindOf(gaps[0])
 		sum.Tables = human.ListUpTo(distinctTables(gaps), 3)
 		sums = append(sums, sum)

@@ -2,7 +2,6 @@ package health
 
 import (
 	"cmp"
-	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
@@ -57,8 +56,8 @@ func ProblemOf(s *api.Store, c *condition.Condition) Problem {
 		p.Fix = cmp.Or(p.Fix, fixWait)
 		p.Listed = StoreID(s.Name, aspectOfState(s.Shown()))
 		p = p.blocking(s)
-	} else if does, ok := strings.CutPrefix(c.Headline(), "it "); ok {
-		p.What = about + " " + does
+	} else if c.IsAboutItself() {
+		p.What = c.HeadlineOf(about)
 		p.cause = sharedCause(s, c)
 	}
 

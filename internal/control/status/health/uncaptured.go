@@ -31,7 +31,7 @@ func uncapturedTablesOfStores(s *api.Status) (found []Problem) {
 // uncapturedTableProblems returns one problem for each reason why tables of a pipeline are not
 // fully published.
 func uncapturedTableProblems(p *api.Pipeline, stores []api.Store) (found []Problem) {
-	groups := groupBy(p.Uncaptured, func(u *api.UncapturedTable) (string, bool) { return causeOfUncaptured(u), true })
+	groups := slicesx.GroupBy(p.Uncaptured, func(u *api.UncapturedTable) (string, bool) { return causeOfUncaptured(u), true })
 	if last := maxUncapturedCauses - 1; len(groups) > maxUncapturedCauses {
 		groups = append(groups[:last:last], slices.Concat(groups[last:]...))
 	}
@@ -110,13 +110,4 @@ func affectedStores(pipeline string, tables []*api.UncapturedTable, stores []api
 		}
 	}
 	return names
-}
-
-// WithoutCaptureError shortens the reason for a store's passes. It omits why a table is not
-// captured, which the table's problem says.
-func WithoutCaptureError(reason string) string {
-	if before, _, found := strings.Cut(reason, api.ReasonNotCaptured+": "); found {
-		return before + api.ReasonNotCaptured
-	}
-	return reason
 }

@@ -6,12 +6,14 @@ package health
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 const (
@@ -123,31 +125,10 @@ func pendingBackfillsText(s *api.Status) string {
 	return text
 }
 
-// groupBy groups elements by the key that kindOf returns, in order of first appearance. It skips
-// elements for which kindOf returns false.
-func groupBy[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (groups [][]*T) {
-	at := map[K]int{}
-	for i := range all {
-		kind, has := kindOf(&all[i])
-		if !has {
-			continue
-		}
-
-		group, known := at[kind]
-		if !known {
-			group = len(groups)
-			groups = append(groups, nil)
-			at[kind] = group
-		}
-		groups[group] = append(groups[group], &all[i])
-	}
-	return groups
-}
-
 // pipelineErrorProblems returns the errors of the pipelines, grouped because pipelines often share
 // an error, such as an unreachable Kafka or a cluster without a leader.
 func pipelineErrorProblems(s *api.Status) (found []Problem) {
-	groups := groupBy(s.Pipelines, func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" })
+	groups := slicesx.GroupBy(s.Pipelines, func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" })
 	for _, group := range groups {
 		var names []string
 		grave := false
@@ -173,8 +154,8 @@ func pipelineErrorProblems(s *api.Status) (found []Problem) {
 		p := problemFromLastError(group[0].LastError, "pipeline "+human.ListUpTo(names, 5), about)
 		for _, name := range names {
 			p = p.as("pipeline", name, aspectOfState(state))
-			if b := resumeButton(name); strings.HasSuffix(p.Fix, b.Command) {
-				p.Buttons = append(p.Buttons, b)
+			if reason := group[0].Text().Reason; reason == faultkind.Paused || reason == faultkind.AwaitsResume {
+				p.Buttons = append(p.Buttons, resumeButton(name))
 			}
 		}
 
@@ -202,12 +183,7 @@ func nodeProblems(s *api.Status) (found []Problem) {
 
 		one := problemFromLastError(n.LastError, "", "")
 		one.cause = "" // do not merge: "it" is a different node each time
-
-		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not respond"
-			one.What = "Node " + n.ID + " " + does
-		} else {
-			one.What = "Node " + n.ID + ": " + one.What
-		}
+		one.What = (&condition.Condition{Text: n.Text()}).HeadlineOf("Node " + n.ID)
 		found = append(found, one.as("node", n.ID, "error"))
 	}
 	return found

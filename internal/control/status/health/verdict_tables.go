@@ -79,7 +79,7 @@ func backfillProblems(s *api.Status, now time.Time) (found []Problem) {
 		newer[key] = true
 	}
 
-	for _, of := range groupBy(s.Backfills, func(b *api.Backfill) (kind, bool) {
+	for _, of := range slicesx.GroupBy(s.Backfills, func(b *api.Backfill) (kind, bool) {
 		shownFor := failedShownFor
 		if b.Why == "touch" {
 			shownFor = failedTouchShownFor
@@ -135,7 +135,7 @@ func formatDismissCommands(all []*api.Backfill) string {
 // unrepairedGapProblems returns the gaps (missed changes) that no backfill is repairing,
 // as one problem per pipeline and cause.
 func unrepairedGapProblems(s *api.Status) (found []Problem) {
-	groups := groupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.ShouldListAsProblem() })
+	groups := slicesx.GroupBy(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.ShouldListAsProblem() })
 	for _, gaps := range groups {
 		first := gaps[0]
 		tables := distinctTables(gaps)
@@ -164,7 +164,7 @@ func formatGapRanges(gaps []api.Gap, withTableNames bool) string {
 	const maxListed = 10
 
 	var texts []string
-	all := groupBy(gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
+	all := slicesx.GroupBy(gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
 	for _, same := range all[:min(len(all), maxListed)] {
 		first := same[0]
 		text := "from " + cmp.Or(first.From, "the beginning") + " to " + cmp.Or(first.To, "now")

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -70,7 +71,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 			"the gravest is first", api.Status{
 				Cluster: api.Cluster{
 					Leader: "a",
-					Nodes:  []api.Node{{ID: "b", LastError: lastError("it does not respond", "", "start it")}},
+					Nodes:  []api.Node{{ID: "b", LastError: silentNode()}},
 				},
 				Pipelines: with(func(p *api.Pipeline) {
 					p.State = "stopped"
@@ -346,4 +347,8 @@ func TestEvaluate_HeadsFailedFirstStartWithItsCause(t *testing.T) {
 		v.Problems[1].What != "Pipeline shop has not started yet" {
 		t.Errorf("got %+v, want the failed login, and then a pipeline that has not started", v)
 	}
+}
+
+func silentNode() api.LastError {
+	return api.LastErrorOf(&kafkasync.Fault{Kind: faultkind.NodeSilent, What: "it does not respond", Fix: "start it"})
 }

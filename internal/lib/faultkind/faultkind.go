@@ -1,0 +1,55 @@
+// Package faultkind declares the kinds of a kafkasync.Fault. A fault needs one if the program acts
+// on it, or if a visitor without a token should learn of it. The API shows the kinds, so none may
+// be renamed.
+package faultkind
+
+import "github.com/kafkasync/kafkasync"
+
+// The faults of a node.
+const (
+	NodeSilent         kafkasync.FaultKind = "node-silent"
+	NodeRefused        kafkasync.FaultKind = "node-refused" // for its token or its release
+	NodeNotJoined      kafkasync.FaultKind = "node-not-joined"
+	NodeRestarts       kafkasync.FaultKind = "node-restarts"
+	NodeStuck          kafkasync.FaultKind = "node-stuck"
+	NodeHasTwoTokens   kafkasync.FaultKind = "node-has-two-tokens"
+	ConfigLacksTables  kafkasync.FaultKind = "config-lacks-tables"
+	ConfigHasMoreNodes kafkasync.FaultKind = "config-has-more-nodes"
+	DiskFull           kafkasync.FaultKind = "disk-full"
+	NoDescriptors      kafkasync.FaultKind = "no-descriptors"
+)
+
+// The faults of the cluster.
+const (
+	NoLeader       kafkasync.FaultKind = "no-leader"
+	PartlyUpgraded kafkasync.FaultKind = "partly-upgraded"
+)
+
+// The faults of a connection.
+const (
+	KafkaUnreachable    kafkasync.FaultKind = "kafka-unreachable"
+	KafkaLogin          kafkasync.FaultKind = "kafka-login"
+	KafkaMoved          kafkasync.FaultKind = "kafka-moved"
+	DatabaseUnreachable kafkasync.FaultKind = "database-unreachable"
+	DatabaseLogin       kafkasync.FaultKind = "database-login"
+	Pooler              kafkasync.FaultKind = "pooler"
+)
+
+// The faults of a pipeline.
+const (
+	Paused  kafkasync.FaultKind = "paused"
+	Removed kafkasync.FaultKind = "removed"
+	Dropped kafkasync.FaultKind = "dropped"
+	// NeedsRecovery is for a pipeline that only 'kafkasync recover' can resume.
+	NeedsRecovery kafkasync.FaultKind = "needs-recovery"
+	// AwaitsResume is for a pipeline that stays stopped when its cause is gone.
+	AwaitsResume kafkasync.FaultKind = "awaits-resume"
+)
+
+// The faults of a table or a store.
+const (
+	// NoKey is for a table without a primary key, whose rule names no key either.
+	NoKey         kafkasync.FaultKind = "no-key"
+	View          kafkasync.FaultKind = "view"           // a store's table is a view
+	AwaitsReindex kafkasync.FaultKind = "awaits-reindex" // the running reindex will end it
+)
