@@ -123,9 +123,16 @@ linters:
       - path: _test\.go$
         linters: [contextcheck]
       # A test's result does not depend on closing something that it only read.
-      - path: _test\.go$
+      - path: _test\.go$|^internal/dev/sim/
         linters: [errcheck]
         source: (defer .*|^\s*)\w[\w.()]*\.Close\(\)
+      # The simulation is test code that several packages share. Most of its methods implement the
+      # interfaces of the servers that it replaces.
+      - path: ^internal/dev/sim/
+        linters: [gochecknoglobals, contextcheck]
+      - path: ^internal/dev/sim/
+        linters: [revive]
+        text: exported method .* should have comment
       # main creates the root context.
       - path: ^(cmd|bench|examples|deploy/lint|internal/dev/fixtures|internal/dev/site|internal/dev/stall|internal/dev/devstack/servers)/
         linters: [forbidigo, contextcheck]

@@ -67,7 +67,7 @@ SKIP      ?=
 # RACE=-race adds the race detector.
 RACE      ?=
 # The packages that make test runs. The longest come first, or they would run alone at the end.
-PACKAGES  ?= ./e2e ./internal/control/node ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./...
+PACKAGES  ?= ./e2e ./internal/dev/sim/... ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./...
 # How many packages run at once, and how many tests in each. These suit two cores.
 JOBS      ?= 3
 PARALLEL  ?= 3

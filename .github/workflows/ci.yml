@@ -36,4 +36,4 @@ jobs:
       - uses: actions/setup-go@v6
         with: {go-version: "1.27", check-latest: true}
       - run: make build && bin/kafkasync version
-      - run: go test -short ./config ./consumer/consumertest ./internal/kafka/embedded ./internal/kafka/group ./internal/control/node
+      - run: go test -short ./config ./consumer/consumertest ./internal/kafka/embedded ./internal/kafka/group ./internal/control/node ./internal/dev/sim/...

@@ -1,4 +1,0 @@
-package node
-
-// EncodedState is that of the node's Raft state.
-func (n *Node) EncodedState() []byte { return n.raft.EncodedState() }

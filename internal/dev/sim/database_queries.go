@@ -1,0 +1,66 @@
+package sim
+
+import (
+	"context"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+type simDocuments struct {
+	sourcetest.PlainDocuments
+
+	db    *Database
+	query string
+}
+
+func (simDocuments) AwaitVisible(context.Context, []source.Commit) error { return nil }
+
+func (d simDocuments) Load(_ context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	result, err := d.db.evaluate(d.query)
+	for i, key := range keys {
+		if name, ok := result[key]; ok && err == nil {
+			err = each(i, []source.Field{
+				{Name: "id", Value: source.Value{Kind: source.Int, Bytes: []byte(key)}},
+				{Name: "name", Value: source.Value{Kind: source.Text, Bytes: []byte(name)}},
+			}, nil)
+		}
+	}
+	return err
+}
+
+func (d simDocuments) Keys(_ context.Context, after string, limit int) (keys []string, next string, err error) {
+	d.db.mu.Lock()
+	defer d.db.mu.Unlock()
+	for id := range d.db.items {
+		keys = append(keys, strconv.FormatInt(id, 10))
+	}
+	keys, next = pageOf(keys, after, limit)
+	return keys, next, nil
+}
+
+func (d simDocuments) KeysOnly() source.Documents { return simKeys{d} }
+
+type simKeys struct{ simDocuments }
+
+func (k simKeys) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	all, _, err := k.Keys(ctx, "", math.MaxInt)
+	for i, key := range keys {
+		if _, exists := slices.BinarySearch(all, key); exists && err == nil {
+			err = each(i, nil, nil)
+		}
+	}
+	return err
+}
+
+func pageOf(ids []string, after string, limit int) (page []string, next string) {
+	ids = slices.DeleteFunc(ids, func(id string) bool { return id <= after })
+	slices.Sort(ids)
+	if len(ids) > limit {
+		return ids[:limit], ids[limit-1]
+	}
+	return ids, ""
+}

@@ -1,0 +1,288 @@
+package sim
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
+	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
+)
+
+const (
+	// Partitions is how many each topic has.
+	Partitions = 2
+
+	simPoll = 100 * time.Millisecond // as in consumer.Barrier
+)
+
+// Kafka is a Kafka in memory. What the sinks publish is copied to the topics that the consumer
+// groups read.
+type Kafka struct {
+	sinktest.Memory
+
+	Topics      *grouptest.Kafka
+	Unreachable atomic.Bool  // for the probe before a recovery
+	Latency     atomic.Int64 // of a publish; a time.Duration
+	FromNodes   Link
+
+	Mu     sync.Mutex
+	Copied int             // records
+	Groups map[string]bool // those with offsets
+	// standalone holds the mode that each new consumer has asked for. All join their group here.
+	standalone []bool
+}
+
+// NewKafka returns a Kafka without messages.
+func NewKafka() *Kafka {
+	k := &Kafka{
+		Memory: sinktest.Memory{Partitions: Partitions}, Topics: grouptest.New(), Groups: map[string]bool{},
+	}
+	k.Topics.Session = 10 * time.Second // as a store configures it
+	k.Topics.CreateTopic("items", Partitions, false)
+	return k
+}
+
+func (k *Kafka) reach(context.Context) error {
+	if k.Unreachable.Load() {
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "Kafka is unreachable", Unreachable: true}
+	}
+	return nil
+}
+
+func (k *Kafka) OpenSink(ctx context.Context, host *Host) (sink.Sink, error) {
+	opened, err := k.Open(ctx)
+	return simSink{opened, k, host}, err
+}
+
+type simSink struct {
+	*sinktest.MemorySink
+
+	kafka *Kafka
+	host  *Host
+}
+
+func (s simSink) Publish(ctx context.Context, messages []kafkasync.Message) error {
+	if latency := time.Duration(s.kafka.Latency.Load()); latency > 0 && !wait.For(ctx, latency) {
+		return context.Cause(ctx)
+	}
+	if err := s.kafka.FromNodes.RoundTrip(ctx); err != nil {
+		return err
+	}
+	if err := s.host.alive(); err != nil {
+		return err
+	}
+
+	// The messages are on their way, so they arrive even if the lease has ended during a freeze.
+	ctx = context.WithoutCancel(ctx)
+	err := s.MemorySink.Publish(ctx, messages)
+
+	k := s.kafka
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+	for _, m := range k.Records()[k.Copied:] {
+		headers, _ := m.AppendHeaders(nil, nil)
+		k.Topics.Append(m.Topic, int(m.Partition), grouptest.Record{Key: m.Key, Value: m.Value, Headers: headers})
+		k.Copied++
+	}
+	return err
+}
+
+func (k *Kafka) Lag(name, topic string) (lags []consumer.PartitionLag) {
+	k.Topics.InspectTopics(func(topics map[string]*grouptest.Topic) {
+		for i, p := range topics[topic].Partitions {
+			lags = append(lags, consumer.PartitionLag{Topic: topic, Partition: int32(i), Begin: p.Begin, End: p.End()})
+		}
+	})
+	for i := range lags {
+		lags[i].Done = k.Topics.Group(name).Committed(topic, lags[i].Partition)
+	}
+	return lags
+}
+
+func (k *Kafka) GroupNames() []string {
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+	return slices.Sorted(maps.Keys(k.Groups))
+}
+
+// TakeConsumerModes returns and resets standalone.
+func (k *Kafka) TakeConsumerModes() (standalone []bool) {
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+	standalone, k.standalone = k.standalone, nil
+	return standalone
+}
+
+func (k *Kafka) hasMembers(name string) bool {
+	return len(k.Topics.Group(name).PartitionsPerMember()) > 0
+}
+
+var errHasMembers = errors.New("the group has members")
+
+// Reset implements leader.Groups.
+func (k *Kafka) Reset(_ context.Context, name, topic string, to consumer.Start) ([]consumer.PartitionLag, error) {
+	if k.hasMembers(name) {
+		return nil, errHasMembers
+	}
+	for _, p := range k.Lag(name, topic) {
+		place := rdkafka.Position{Topic: topic, Partition: p.Partition, Offset: p.Begin}
+		if to == consumer.Latest() {
+			place.Offset = p.End
+		}
+		k.Topics.Group(name).SetCommitted(place)
+	}
+
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+	k.Groups[name] = true
+	return k.Lag(name, topic), nil
+}
+
+// Delete implements leader.Groups.
+func (k *Kafka) Delete(_ context.Context, name string) error {
+	if k.hasMembers(name) {
+		return errHasMembers
+	}
+	k.Topics.Group(name).ExpireOffsets()
+
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+	delete(k.Groups, name)
+	return nil
+}
+
+// Find implements status.Groups.
+func (k *Kafka) Find(_ context.Context, q kafka.GroupQuery) (kafka.GroupListing, error) {
+	found := kafka.GroupListing{Missing: map[string]bool{}}
+	for _, name := range q.Expected {
+		found.Missing[name] = false
+	}
+
+	for _, name := range slices.DeleteFunc(k.GroupNames(), q.Skip) {
+		delete(found.Missing, name)
+		topics := []kafka.GroupTopic{k.progress(name, "items")}
+		found.Groups = append(found.Groups, kafka.Group{Name: name, Running: k.hasMembers(name), Topics: topics})
+	}
+	return found, nil
+}
+
+func (k *Kafka) progress(name, topic string) kafka.GroupTopic {
+	t := kafka.GroupTopic{
+		Topic:     topic,
+		Reports:   map[int32]group.Report{},
+		Committed: map[int32]int64{},
+		Next:      map[int32]int64{},
+		Starts:    map[int32]int64{},
+		Ends:      map[int32]int64{},
+	}
+
+	for _, p := range k.Lag(name, topic) {
+		t.Done += p.Done
+		t.Behind += p.Behind()
+		t.Next[p.Partition] = p.Done
+		t.Starts[p.Partition] = p.Begin
+		t.Ends[p.Partition] = p.End
+		if p.Done >= 0 {
+			t.Committed[p.Partition] = p.Done
+			// Reset commits no metadata, which stands for a start at the earliest offset.
+			t.Reports[p.Partition], _ = group.ParseReport(k.Topics.Group(name).CommittedMetadata(topic, p.Partition))
+		}
+	}
+	return t
+}
+
+func (k *Kafka) ends(_ context.Context, cfg consumer.Config) (partitions []rdkafka.PartitionOffsets, err error) {
+	for _, p := range k.Lag(cfg.Name, cfg.Topics[0]) {
+		partitions = append(partitions, rdkafka.PartitionOffsets{
+			Topic: p.Topic, Number: p.Partition, Begin: p.Begin, End: p.End,
+		})
+	}
+	return partitions, nil
+}
+
+func (*Kafka) Close() {}
+
+// client returns the client of a store process. alive returns an error once the process is killed.
+func (k *Kafka) client(alive func() error) store.Client {
+	return store.Client{
+		NewConsumer: func(cfg consumer.Config, standalone bool) (*consumer.Consumer, error) {
+			k.Mu.Lock()
+			k.standalone = append(k.standalone, standalone)
+			k.Mu.Unlock()
+			return consumer.NewOn(cfg, Broker{Group: k.Topics.Group(cfg.Name), Alive: alive})
+		},
+		Lag: func(_ context.Context, cfg consumer.Config) ([]consumer.PartitionLag, error) {
+			return k.Lag(cfg.Name, cfg.Topics[0]), nil
+		},
+		Barrier: k.barrier, Tail: k.tail, Ends: k.ends,
+	}
+}
+
+func (k *Kafka) barrier(ctx context.Context, cfg consumer.Config) error {
+	for _, goal := range k.Lag(cfg.Name, cfg.Topics[0]) {
+		for goal.Behind() > 0 {
+			if !wait.For(ctx, simPoll) {
+				return context.Cause(ctx)
+			}
+			goal.Done = k.Topics.Group(cfg.Name).Committed(goal.Topic, goal.Partition)
+		}
+	}
+	return nil
+}
+
+func (k *Kafka) tail(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error {
+	for read := len(k.Records()); wait.For(ctx, simPoll); {
+		for _, m := range k.Records()[read:] {
+			read++
+			if m.Topic != o.Topic {
+				continue
+			}
+			if err := each(m); err != nil {
+				return err
+			}
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// Broker joins one group. A store has no dead-letter topic, so the embedded Broker is never
+// called.
+type Broker struct {
+	broker.Broker
+
+	Group *grouptest.Group
+	Alive func() error
+}
+
+func (b Broker) Join(context.Context) (joined group.Client, missing []string, err error) {
+	return simMember{b.Group.Join(Partitions, func(string) error { return b.Alive() }), b.Alive}, nil, nil
+}
+
+type simMember struct {
+	*grouptest.Member
+
+	alive func() error
+}
+
+// Close leaves the group. The member of a killed process keeps its partitions until its session
+// ends.
+func (m simMember) Close() {
+	if m.alive() == nil {
+		m.Member.Close()
+	}
+}

@@ -1,0 +1,3 @@
+// Package nodes holds the scenarios of the cluster itself: elections, handovers, membership and
+// tokens.
+package nodes
