@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Plan is the raftstate.Migration to format 12.
+// Plan is the raftstate.Migration to the current format.
 func Plan(s *state.State) ([]state.Command, error) {
 	backfills, err := planBackfills(s)
 	if err != nil {

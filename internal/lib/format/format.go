@@ -5,4 +5,4 @@ package format
 // Number is the format of this program. Programs with different numbers refuse each other, and a
 // node halts at stored data with a higher one. Raise it, once for each release, if anything that
 // they store or exchange changes.
-const Number = 12
+const Number = 13
