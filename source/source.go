@@ -87,7 +87,10 @@ type Change struct {
 	// values decode to the same Value, or an implicit column has changed, such as the row end time
 	// of a system-versioned table.
 	Concealed bool
-	Xid       uint32 // the Postgres transaction id, or 0; the message header "xid"
+	// History is set for a past version of a row of a system-versioned table. MariaDB inserts one
+	// for each UPDATE, and logs a DELETE as the update that turns the row into one.
+	History bool
+	Xid     uint32 // the Postgres transaction id, or 0; the message header "xid"
 	// New is the row after the change, and Old the row before it, each with the values of
 	// Table.Columns. New is nil for Deleted. Old is nil if the WAL or binlog lacks the old row, as
 	// for an update that does not change the replica identity. Both are nil for Truncated.

@@ -312,6 +312,7 @@ func (dec *decoder) addChange(b *source.Batch, d *tableDefinition, old, row []so
 		Committed: dec.tx.committed,
 		Place:     dec.tx.positionText(),
 		Concealed: d.layout.DecodedValuesHideChange(),
+		History:   d.layout.IsHistoryRow(row == nil),
 	}
 	switch {
 	case old == nil:

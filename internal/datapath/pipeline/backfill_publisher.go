@@ -44,6 +44,7 @@ type BackfillPublisher struct {
 	tombstones      *recentTombstones
 	recentlyChanged *recentlyChangedRows
 	status          *Status
+	rows            *rowCounter
 	topics          *topicMonitor
 	delayGate       *DelayedTopicGate
 	topicIDs        map[string]string // see newDelayedTopicRegistry
@@ -65,6 +66,7 @@ func (p *Pipeline) newBackfillPublisher(
 		tombstones:      stream.tombstones,
 		recentlyChanged: stream.recentlyChanged,
 		status:          p.status,
+		rows:            stream.rows,
 		topics:          p.topics.Load(),
 		delayGate:       p.cfg.DelayedTopics,
 		topicIDs:        topicIDs,

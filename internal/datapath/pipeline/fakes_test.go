@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"sync"
 	"testing"
@@ -52,12 +53,14 @@ type fakeCluster struct {
 	pairs     []kafkasync.Pair
 	topics    []string
 	truncated []string
+	rows      map[string]source.RowCount
+	rowWrites int // counts that were written
 	point     pointFunc
 	onCommits func(source.Position) // called with each position before it is committed
 }
 
 func newFakeCluster(point pointFunc) *fakeCluster {
-	return &fakeCluster{point: point, onCommits: func(source.Position) {}}
+	return &fakeCluster{rows: map[string]source.RowCount{}, point: point, onCommits: func(source.Position) {}}
 }
 
 // grant returns a new lease, which fences the one before.
@@ -143,9 +146,30 @@ func (l *fakeLease) SetSourceSpecificState(p source.Position) {
 func (l *fakeLease) VerifyLease(ctx context.Context) error { return l.apply(ctx, "Verify", func() {}) }
 
 func (l *fakeLease) Commit(ctx context.Context, p source.Position) error {
+	return l.CommitWithRowCounts(ctx, p, nil)
+}
+
+func (l *fakeLease) CommitWithRowCounts(ctx context.Context, p source.Position, rows map[string]int64) error {
 	l.c.onCommits(p)
 	intact := l.SourceSpecificState()
-	return l.apply(ctx, "Commit", func() { l.c.position, l.c.intact, l.c.commits = p, intact, l.c.commits+1 })
+
+	return l.apply(ctx, "Commit", func() {
+		l.c.position, l.c.intact, l.c.commits = p, intact, l.c.commits+1
+		for table, n := range rows {
+			l.c.rows[table] = source.RowCount{Rows: n, Measured: l.c.rows[table].Measured}
+			l.c.rowWrites++
+		}
+	})
+}
+
+func (l *fakeLease) RowCount(table string) source.RowCount {
+	l.c.mu.Lock()
+	defer l.c.mu.Unlock()
+	return l.c.rows[table]
+}
+
+func (l *fakeLease) SaveRowCounts(ctx context.Context, counts map[string]source.RowCount) error {
+	return l.apply(ctx, "Count", func() { maps.Copy(l.c.rows, counts) })
 }
 
 func (l *fakeLease) MarkServerSetupStarted(ctx context.Context) error {

@@ -205,6 +205,7 @@ func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	fresh := held.Position() == ""
 	lease := &runLease{Lease: held, router: p.cfg.Router, drops: p.cfg.Drops, dependents: p.cfg.Dependents, queuePartitions: p.cfg.QueuePartitions}
+	lease.rows = newRowCounter(held)
 	if err := p.cfg.Dependents.SelectTablesToCapture(ctx, lease); err != nil {
 		return err
 	}
@@ -353,4 +354,5 @@ type Lease interface {
 	DelayedTopicStore
 	TopicStateStore
 	TruncateStore
+	RowCountStore
 }

@@ -49,6 +49,7 @@ func (p *Pipeline) streamChanges(
 		touch:           touched,
 		skipped:         skipped,
 		truncates:       newTruncateLog(lease),
+		rows:            lease.rows,
 	}
 	commit := &committer{
 		every:         p.cfg.CommitEvery,
@@ -60,6 +61,7 @@ func (p *Pipeline) streamChanges(
 		touch:         touched,
 		skipped:       skipped,
 		topics:        topics,
+		rows:          lease.rows,
 		dependents:    p.cfg.Dependents,
 
 		// Opening the stream has already confirmed the start position to the database.
@@ -118,11 +120,16 @@ func (p *Pipeline) streamChanges(
 }
 
 // commitFinalCheckpoint commits the last acknowledged position to Raft, and confirms it to the
-// database. It also stores the topic offsets that Kafka has acknowledged.
+// database. It also stores the row counts, and the topic offsets that Kafka has acknowledged.
 func (p *Pipeline) commitFinalCheckpoint(ctx context.Context, c *committer) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
-	return errors.Join(c.checkpoint(ctx), c.topics.saveLastOffsets(ctx))
+
+	err := c.checkpoint(ctx)
+	if err == nil {
+		err = c.rows.commitRest(ctx, c.lease, c.committed)
+	}
+	return errors.Join(err, c.topics.saveLastOffsets(ctx))
 }
 
 // ackedPosition holds the newest position up to which all changes are acknowledged.
@@ -210,6 +217,7 @@ type publisher struct {
 	touch           *touchQueue
 	skipped         *skippedRows
 	truncates       *truncateLog
+	rows            *rowCounter
 
 	msgs []kafkasync.Message
 	buf  route.Buffer
@@ -278,6 +286,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 
 	now := time.Now()
 	p.status.recordPublishedBatch(b, p.msgs, now.Sub(began), now) // before a checkpoint can cover it
+	if err := p.rows.record(publishCtx, b); err != nil {
+		return err
+	}
 
 	// Mark the batch's position as ready for a checkpoint, even if the batch had no messages. That
 	// is safe because batches are published in order, so all earlier changes are in Kafka by now.
@@ -327,6 +338,7 @@ type committer struct {
 	touch         *touchQueue
 	skipped       *skippedRows
 	topics        *topicMonitor
+	rows          *rowCounter
 
 	dependents Dependents
 	held       heldPosition
@@ -351,16 +363,19 @@ func (c *committer) releaseHeldPosition() (pos source.Position) {
 			return ""
 		}
 		pos = c.held.pos
+		c.rows.release()
 	}
 
 	// Read the acknowledged position first, and the last job ID second. A batch queues its jobs
 	// before its position is acknowledged, so the ID then covers all jobs up to that position.
 	c.held.pos = c.acked.newest()
 	c.held.lastJobID = c.dependents.LastQueuedJobID()
+	c.rows.hold()
 
 	if c.dependents.JobsDoneUpTo(c.held.lastJobID) {
 		pos = c.held.pos
 		c.held.pos = ""
+		c.rows.release()
 	}
 	return pos
 }
@@ -416,7 +431,7 @@ func (c *committer) checkpoint(ctx context.Context) error {
 	}
 
 	if newest != "" && newest != c.committed {
-		if err := c.lease.Commit(ctx, newest); err != nil {
+		if err := c.rows.commit(ctx, c.lease, newest); err != nil {
 			return fmt.Errorf("saving the WAL or binlog position: %w", err)
 		}
 		c.committed = newest

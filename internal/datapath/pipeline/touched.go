@@ -107,6 +107,7 @@ type runLease struct {
 	router          touchRules
 	dependents      Dependents
 	drops           Drops
+	rows            *rowCounter
 	queuePartitions func(context.Context, string, source.Partitions) error // may be nil
 	// mu is held while the list of captured tables is saved. recordGaps reads that list and saves
 	// it again, and could otherwise overwrite a newer list.
@@ -156,6 +157,12 @@ func (l *runLease) recordGaps(ctx context.Context, gaps []source.Gap) error {
 }
 
 func (l *runLease) saveTablesAndGaps(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	// A routine gap can wait for weeks, during which the count would include rows that are gone.
+	routine := slicesx.Filter(gaps, source.Gap.Routine)
+	if err := l.rows.doubt(ctx, slicesx.Map(routine, func(g source.Gap) string { return g.Table })); err != nil {
+		return err
+	}
+
 	if l.router.HasTouchRules() {
 		gaps = l.withTouchedTables(covered, gaps)
 	}

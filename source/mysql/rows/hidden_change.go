@@ -12,6 +12,20 @@ import (
 // callback has a change that the decoded values do not show. See source.Change.Concealed.
 func (l *Layout) DecodedValuesHideChange() bool { return l.concealed }
 
+// IsHistoryRow reports whether the row that DecodeRows is currently passing to its callback is a
+// past version, going by its after image unless it is deleted. See source.Change.History.
+func (l *Layout) IsHistoryRow(deleted bool) bool {
+	if l.rowEnd == nil {
+		return false
+	}
+
+	end := l.rowEnd.raw[imageAfter]
+	if deleted {
+		end = l.rowEnd.raw[imageBefore]
+	}
+	return end != nil && !l.rowEnd.isMaxRowEndValue(end)
+}
+
 // hasChangeLostInDecoding reports whether the last decoded update changed more than its decoded
 // values show, by comparing the raw bytes of its before and after images.
 func (l *Layout) hasChangeLostInDecoding() bool {

@@ -26,7 +26,8 @@ type Layout struct {
 	arena    arena
 	inflater inflater
 
-	concealed bool // see DecodedValuesHideChange
+	concealed bool    // see DecodedValuesHideChange
+	rowEnd    *column // nil unless the table is system-versioned
 }
 
 // column is one column of a table's rows.
@@ -64,6 +65,9 @@ func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*La
 		c.name = info.Columns[i].Name
 		c.slot = -1
 		c.unsigned = info.Columns[i].Unsigned
+		if info.Columns[i].RowEnd {
+			l.rowEnd = c
+		}
 
 		var err error
 		if c.field, err = newField(m.ColumnType[i], m.ColumnMeta[i]); err == nil {

@@ -105,6 +105,9 @@ func (w *Watch) saveVerdicts(ctx context.Context, conn *pgx.Conn, verdicts map[s
 	if err != nil {
 		return err
 	}
+	if err := w.doubtRowCounts(ctx, verdicts); err != nil {
+		return err
+	}
 
 	var gaps []source.Gap
 	var notices []source.Notice
@@ -134,6 +137,23 @@ func (w *Watch) saveVerdicts(ctx context.Context, conn *pgx.Conn, verdicts map[s
 		return w.state.AddNotices(ctx, notices)
 	}
 	return nil
+}
+
+// doubtRowCounts tells the pipeline of the tables whose rows have come or gone with their files.
+// A rule's notices may have left no other trace of that.
+func (w *Watch) doubtRowCounts(ctx context.Context, verdicts map[string]definition.Verdict) error {
+	counter, counts := w.queue.(source.RowCounter)
+	if !counts {
+		return nil
+	}
+
+	var tables []string
+	for table, v := range verdicts {
+		if v.RemovesRows || !v.Partitions.IsZero() {
+			tables = append(tables, table)
+		}
+	}
+	return counter.DoubtRowCounts(ctx, tables)
 }
 
 // queuePartitions stores the backfill of a verdict's partitions. If the pipeline starts no
