@@ -38,6 +38,7 @@ func newBackfillStartCmd() *cobra.Command {
 load or check an index. Live changes from the WAL or binlog take priority.
 A final message, the sweep, lets stores and consumers delete the rows that are no longer
 in the table. With --id, only those ids are published, even if their rows do not exist.
+Without --where, --id and --for, this approves the deletes that the delete guard withholds.
 The backfill resumes automatically after an outage of nodes, the database or Kafka.`,
 		Example: `  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill start shop --table 'public.*' --rate 5000
@@ -63,6 +64,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 			if err != nil {
 				return err
 			}
+			printWarning(cmd, &result)
 			return watchBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, backfillIDs(result.Backfills))
 		},
 	}
@@ -82,6 +84,13 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 		"the rate never exceeds backfill_rate in the config file")
 	flags.BoolVarP(&follow, "watch", "w", false, "show progress until the backfill ends")
 	return cmd
+}
+
+// printWarning prints the warning of a result whose text is not shown.
+func printWarning(cmd *cobra.Command, result *api.Result) {
+	if result.Warning != "" {
+		cmd.PrintErrln(wrapText(result.Warning, 80))
+	}
 }
 
 func newBackfillListCmd() *cobra.Command {

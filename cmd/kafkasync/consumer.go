@@ -308,7 +308,8 @@ func newConsumerRebuildCmd() *cobra.Command {
 		Long: `Starts a backfill of every table whose topic the consumer has started to read. The
 messages are addressed to this consumer; other consumers skip them if they use the Go
 library. The consumer receives a message for every row. If the consumer sets Sync.Stale
-(Go library), it also removes the rows that no longer exist.`,
+(Go library), it also removes the rows that no longer exist, unless the delete guard
+is withholding their deletes.`,
 		Example: `  kafkasync consumer rebuild indexer-2 --watch
   kafkasync consumer rebuild indexer-2 --new --topic products --rate 5000`,
 		Args:              requireArgs("NAME"),
@@ -331,6 +332,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 				if err != nil {
 					return err
 				}
+				printWarning(cmd, &result)
 				begun = append(begun, result.Backfills...)
 			}
 

@@ -37,7 +37,8 @@ func newStoreCmd() *cobra.Command {
 		newStoreListCmd(), newStoreWaitCmd(), newStoreVerifyCmd(), newStoreExplainCmd(), newStorePauseCmd(), newStoreResumeCmd(),
 		plain(subcommand("rebuild", "Reindex a store from scratch",
 			`Builds a new index next to the live index, and switches the alias when the new index is
-complete. For Postgres, Redis and HTTP targets, all documents are written again in place.
+complete. For Postgres, Redis and HTTP targets, all documents are written again in place,
+and those that the query does not return are deleted, even if the delete guard holds them.
 kafkasync reindexes automatically when the query changes or the target loses its
 documents.`)),
 		plain(subcommand("retry", "Retry a store's rejected documents",

@@ -51,7 +51,7 @@ the result. kafkasync also verifies and repairs each store once a week, at a low
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.completeStoreNames
 	cmd.Flags().BoolVar(&request.Repair, "repair", false,
-		"fix the differences: rewrite missing and outdated documents, and delete extra documents")
+		"fix the differences: rewrite missing and outdated documents, and delete extra documents, even those that the delete guard holds")
 	return cmd
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -12,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -62,11 +64,33 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 	if maxRate := m.Backfills.Rate; maxRate > 0 && cmd.Rate > maxRate {
 		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", maxRate)
 	}
+
 	result := api.Result{Done: true, Text: text}
+	withheld := view.WithheldTables()
+	if affected := slicesx.Filter(names, func(table string) bool { return withheld[table] }); len(affected) > 0 {
+		result.Warning = describeWithheldDeletes(started[0].Kind, affected)
+		result.Text = strings.TrimSpace(text + " " + result.Warning)
+	}
 	for i := range started {
 		result.Backfills = append(result.Backfills, status.BackfillOf(m.Name, &started[i]))
 	}
 	return result, nil
+}
+
+// describeWithheldDeletes says what a new backfill does to tables whose sweep is withheld.
+func describeWithheldDeletes(kind backfill.Kind, tables []string) string {
+	names := cluster.FormatTableNames(tables)
+
+	switch kind {
+	case backfill.Resend:
+		return "This approves the deletes that the delete guard has withheld: " +
+			"all stores and consumers will remove the rows that are missing from " + names + "."
+	case backfill.Rebuild:
+		return "The delete guard is withholding the deletes of " + names + ". " +
+			"The consumer gets the rows that exist, and keeps the missing ones until you approve their deletes: see 'kafkasync status'."
+	default:
+		return ""
+	}
 }
 
 // checkBackfillIDs checks what it can without the database. The backfill parses the ids.
@@ -134,7 +158,7 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 				result.Text = fmt.Sprintf("Failed backfill %d of %s was canceled, and its error is no longer reported. "+
 					"Canceling resends no rows, and any gaps (missed changes) stay open.", cmd.ID, bf.Table)
 			}
-			if bf.Why == backfill.Refresh {
+			if bf.Kind == backfill.Refresh {
 				result.Text = fmt.Sprintf("This run of the recurring backfill of %s was canceled. The next run starts on schedule, "+
 					"unless you remove the table's refresh setting from the config file.", bf.Table)
 			}

@@ -69,6 +69,32 @@ func TestStartBackfill_StartsAllTablesConcurrentlyEvenIfClientDisconnects(t *tes
 	}
 }
 
+func TestStartBackfill_SaysWhatBecomesOfWithheldDeletes(t *testing.T) {
+	t.Parallel()
+	n := admintest.NewStreamingNode(t)
+	withheld := backfill.Backfill{Kind: backfill.AutoRebuild, Table: sourcetest.Items, For: "a", State: backfill.Paused, Withheld: true}
+	if _, err := n.Pipelines[0].Backfills.Save(t.Context(), withheld, nil); err != nil {
+		t.Fatal(err)
+	}
+
+	for _, tt := range []struct {
+		cmd  api.StartBackfill
+		want string
+	}{
+		{api.StartBackfill{Table: sourcetest.Lines}, ""},
+		{api.StartBackfill{Table: sourcetest.Items, Where: "id < 5"}, ""},
+		{api.StartBackfill{Table: sourcetest.Items, For: "b", New: true}, "keeps the missing ones"},
+		{api.StartBackfill{Table: sourcetest.Items}, "This approves the deletes"},
+	} {
+		tt.cmd.Pipeline = "shop"
+		got := n.MustExecute(t, tt.cmd)
+
+		if (got.Warning == "") != (tt.want == "") || !strings.Contains(got.Warning, tt.want) || !strings.HasSuffix(got.Text, got.Warning) {
+			t.Errorf("%+v: got %q with the warning %q, want %q in both", tt.cmd, got.Text, got.Warning, tt.want)
+		}
+	}
+}
+
 // The status shows a backfill as failed if it has ended with an error.
 func TestCancelBackfill_ClearsTheErrorOfTheCanceledBackfill(t *testing.T) {
 	t.Parallel()
@@ -93,7 +119,7 @@ func TestCancelFailedBackfill_AllowsNewAutomaticRepair(t *testing.T) {
 	n := admintest.NewStreamingNode(t)
 	store := n.Pipelines[0].Backfills
 	failed := backfill.Backfill{
-		Table: sourcetest.Items, Why: backfill.Requested,
+		Table: sourcetest.Items, Kind: backfill.Resend,
 		State: backfill.Failed, Ended: time.Now(), Error: "Kafka refuses a row",
 		Gaps: []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "a lost slot"}},
 	}
@@ -137,7 +163,7 @@ func TestStartBackfill_RefusesMisplacedIDsAndUnknownConsumer(t *testing.T) {
 	}
 
 	n.MustExecute(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, IDs: []string{"1", "2", "1"}, For: "indexer-2", New: true})
-	stored := slicesx.Filter(n.Pipelines[0].Backfills.View().Backfills, func(b backfill.Backfill) bool { return b.Why == backfill.Requested })
+	stored := slicesx.Filter(n.Pipelines[0].Backfills.View().Backfills, func(b backfill.Backfill) bool { return b.Kind == backfill.NamedIDs })
 	if len(stored) != 1 || !slices.Equal(stored[0].IDs, []string{"1", "2"}) {
 		t.Errorf("got %+v, want one backfill with each id once", stored)
 	}

@@ -122,7 +122,8 @@ func (s *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	if d := &s.known.NewestGeneration().Definition; d.Queue {
 		text = "The ids of all rows will be resent to the consumers of store %s."
 	} else if d.InPlace {
-		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
+		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted, " +
+			"even if the delete guard is withholding their deletes."
 		if targets.IsRedisPrefix(d.Place) {
 			text += " Keys that the store has not written stay, unless they have the id of a row."
 		}
@@ -149,7 +150,7 @@ func (s *storeCommand) startVerification(ctx context.Context) (api.Result, error
 
 	text := "Store " + s.Store + " is being verified against its query"
 	if s.Repair {
-		text += ", and each difference is repaired"
+		text += ", and each difference is repaired, even if the delete guard is withholding its delete"
 	}
 	text += ". " + whereShown + " the result."
 

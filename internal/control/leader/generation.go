@@ -222,6 +222,6 @@ func isInitialSnapshotPending(m *supervisor.Pipeline, view *backfill.View, table
 // before the embedded broker was restarted. The rows that it sent before the restart are lost.
 func snapshotPredatesBrokerRestart(known *record.Record, view *backfill.View, table string) bool {
 	return slices.ContainsFunc(view.Backfills, func(b backfill.Backfill) bool {
-		return b.Table == table && b.Why == backfill.GapRepair && b.Since != 0 && b.State != backfill.Done && b.Began.Before(known.BrokerSince)
+		return b.Table == table && b.Kind == backfill.Repair && b.Since != 0 && b.State != backfill.Done && b.Began.Before(known.BrokerSince)
 	})
 }

@@ -159,7 +159,7 @@ func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *re
 	}
 
 	for _, j := range m.Backfills.View().Backfills {
-		if j.Why == backfill.Touch && j.State == backfill.Running {
+		if j.Kind.CarriesChanges() && j.State == backfill.Running {
 			answer.TouchBackfills = append(answer.TouchBackfills, j.ID)
 		}
 	}

@@ -22,11 +22,25 @@ import (
 func (c *storeCoordinator) startFullBackfill(
 	ctx context.Context, gen *record.Generation, recordBackfill func(*record.Generation, uint64),
 ) error {
-	started, err := c.pipeline.Backfills.StartFor(ctx, c.stores.Group(c.name, gen.Name), gen.Definition.Table, gen.Definition.Tenants)
+	group := c.stores.Group(c.name, gen.Name)
+	started, err := c.pipeline.Backfills.StartFor(ctx, c.backfillKind(gen), group, gen.Definition.Table, gen.Definition.Tenants)
 	if err != nil {
 		return err
 	}
 	return c.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) { recordBackfill(gen, started.ID) })
+}
+
+// backfillKind returns the kind of a generation's backfills. After a failed restore, their sweep
+// must not delete the documents that the pipeline's delete guard has kept.
+func (c *storeCoordinator) backfillKind(gen *record.Generation) backfill.Kind {
+	isLoading := c.known.Next != nil && c.known.Next.Name == gen.Name
+	startsEmpty := !gen.Definition.InPlace || gen.Why == ""
+	needsNoGuard := startsEmpty || gen.Adopt
+
+	if isLoading && needsNoGuard {
+		return backfill.Load
+	}
+	return backfill.Rebuild
 }
 
 // pollBackfill returns the backfill with the given ID if it is done, an error if it is

@@ -58,7 +58,7 @@ func TestSnapshot_IsLostIfBrokerRestartsMidway(t *testing.T) {
 	start := time.Now()
 	for began, want := range map[time.Duration]bool{-time.Second: true, time.Second: false} {
 		view := &backfill.View{Backfills: []backfill.Backfill{
-			{Table: "a.b", Why: backfill.GapRepair, State: backfill.Running, Since: 1, Began: start.Add(began)},
+			{Table: "a.b", Kind: backfill.Repair, State: backfill.Running, Since: 1, Began: start.Add(began)},
 		}}
 		if got := snapshotPredatesBrokerRestart(&record.Record{BrokerSince: start}, view, "a.b"); got != want {
 			t.Errorf("began %s after the start: got %t, want %t", began, got, want)

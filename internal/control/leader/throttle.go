@@ -82,7 +82,7 @@ func (l *Leader) storesLoadedBy(pipeline string, b *backfill.Backfill) map[strin
 
 // HoldsBackfill reports whether a backfill must wait before it reads its next page.
 func (l *Leader) HoldsBackfill(pipeline string, b *backfill.Backfill) bool {
-	if b.Why == backfill.Touch { // it carries edits
+	if b.Kind.CarriesChanges() {
 		return false
 	}
 	if l.stores.Throttle(pipeline) != nil {
@@ -126,7 +126,7 @@ func (l *Leader) isTooFarAhead(store string, exclusive bool) bool {
 
 // RecordBackfillPage records that a backfill has read a page of ids.
 func (l *Leader) RecordBackfillPage(pipeline string, b *backfill.Backfill, rows int, took time.Duration) {
-	if b.Why == backfill.Touch {
+	if b.Kind.CarriesChanges() {
 		return
 	}
 	stores := l.storesLoadedBy(pipeline, b)

@@ -27,18 +27,23 @@ func Plan(s *state.State) ([]state.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.Concat(backfills, events, planDefinitions(s)), nil
+	return slices.Concat(backfills, planRowCounts(s), events, planDefinitions(s)), nil
 }
 
 func planBackfills(s *state.State) (commands []state.Command, _ error) {
 	for _, p := range new(state.Lister).Pipelines(s) {
+		counts := lastBackfillRows(&p)
+
 		for _, stored := range p.Backfills {
-			var b backfill.Backfill
-			if json.Unmarshal([]byte(stored.Data), &b) != nil || !completeBackfill(&b) {
+			var b oldBackfill
+			if json.Unmarshal([]byte(stored.Data), &b) != nil {
 				continue // the status reports a backfill that cannot be read
 			}
+			if completed := completeBackfill(&b.Backfill); !b.addKind(counts) && !completed {
+				continue
+			}
 
-			data, err := json.Marshal(b)
+			data, err := json.Marshal(b.Backfill)
 			if err != nil {
 				return nil, fmt.Errorf("encoding the backfill of %s: %w", b.Table, err)
 			}

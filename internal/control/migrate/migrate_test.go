@@ -54,7 +54,7 @@ func TestPlan_CompletesBackfills(t *testing.T) {
 		state.SaveBackfill{Pipeline: "shop", Data: `{"table":"t","why":"gap","state":"running","after":"7","error":"denied",
 			"gaps":[{"Table":"t","From":"","To":"0/3","Cause":"the rows that were there at the first start"},
 			        {"Table":"t","From":"0/4","To":"0/5","Cause":"lost"}]}`},
-		state.SaveBackfill{Pipeline: "shop", Data: `{"table":"u","why":"order","state":"done"}`},
+		state.SaveBackfill{Pipeline: "shop", Data: `{"table":"u","kind":"resend","state":"done"}`},
 		state.SaveBackfill{Pipeline: "shop", Data: `unreadable`},
 	)
 	p := new(state.Lister).Pipelines(s)[0]

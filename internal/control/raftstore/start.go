@@ -20,17 +20,22 @@ const maxConcurrentStarts = 64
 // StartBackfills stores a requested backfill for each of the tables. It continues if ctx is
 // canceled, so that a client that disconnects does not leave only some of them started.
 func (repo *Repository) StartBackfills(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
-	return repo.startEach(ctx, tables, backfill.Backfill{Where: o.Where, IDs: slicesx.Distinct(o.IDs), For: o.For, Rate: o.Rate})
+	return repo.startEach(ctx, tables, backfill.Backfill{
+		Kind:  backfill.KindOfOrder(o.Where, o.IDs, o.For),
+		Where: o.Where,
+		IDs:   slicesx.Distinct(o.IDs),
+		For:   o.For,
+		Rate:  o.Rate,
+	})
 }
 
 // StartRebuild is StartBackfills for the automatic rebuild of a consumer group.
 func (repo *Repository) StartRebuild(ctx context.Context, group string, tables []string) error {
-	_, err := repo.startEach(ctx, tables, backfill.Backfill{For: group, Automatic: true})
+	_, err := repo.startEach(ctx, tables, backfill.Backfill{Kind: backfill.AutoRebuild, For: group})
 	return err
 }
 
 func (repo *Repository) startEach(ctx context.Context, tables []string, template backfill.Backfill) ([]backfill.Backfill, error) {
-	template.Why = backfill.Requested
 	template.State = backfill.Running
 
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
@@ -64,11 +69,13 @@ func (repo *Repository) startEach(ctx context.Context, tables []string, template
 
 // StartFor stores a backfill of a whole table for one consumer group. tenants may be nil. Like
 // StartBackfills, it continues if ctx is canceled.
-func (repo *Repository) StartFor(ctx context.Context, group, table string, tenants *source.Tenants) (backfill.Backfill, error) {
+func (repo *Repository) StartFor(
+	ctx context.Context, kind backfill.Kind, group, table string, tenants *source.Tenants,
+) (backfill.Backfill, error) {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 
-	bf := backfill.Backfill{Table: table, Tenants: tenants, For: group, Why: backfill.Requested, State: backfill.Running}
+	bf := backfill.Backfill{Kind: kind, Table: table, Tenants: tenants, For: group, State: backfill.Running}
 	started, err := repo.Save(ctx, bf, nil)
 	return started, cluster.RefusalIfNoLeader(err)
 }

@@ -47,7 +47,7 @@ func (f *fixture) resend(group string, topics ...string) {
 	f.t.Helper()
 	for _, topic := range topics {
 		f.backfills = append(f.backfills, backfill.Backfill{
-			Topic: topic, For: group, State: backfill.Done, Began: time.Now(),
+			Kind: backfill.Rebuild, Topic: topic, For: group, State: backfill.Done, Began: time.Now(),
 		})
 	}
 	f.poll(time.Minute, f.listed...)
@@ -259,7 +259,7 @@ func TestRoster_TakesRepairOfRecreatedTopicForRebuild(t *testing.T) {
 
 		gaps := []source.Gap{{Table: "public.b", Cause: "topic b was deleted and recreated"}}
 		f.backfills = []backfill.Backfill{{
-			Topic: "b", Why: backfill.GapRepair, Gaps: gaps, State: backfill.Done, Began: time.Now(),
+			Topic: "b", Kind: backfill.Summary, Gaps: gaps, State: backfill.Done, Began: time.Now(),
 		}}
 		f.poll(PollEvery, indexerGroup(true))
 		f.poll(PollEvery, indexerGroup(true, offsets{0, 3, 3}))

@@ -22,7 +22,7 @@ func (f *fixture) rebuild(_ context.Context, name string, topics []string) error
 
 	for _, topic := range topics {
 		f.rebuilt = append(f.rebuilt, topic)
-		f.backfills = append(f.backfills, backfill.Backfill{Topic: topic, For: name, State: backfill.Running, Began: time.Now()})
+		f.backfills = append(f.backfills, backfill.Backfill{Kind: backfill.AutoRebuild, Topic: topic, For: name, State: backfill.Running, Began: time.Now()})
 	}
 	return nil
 }
@@ -198,7 +198,7 @@ func TestRoster_ForgetDeclinesRebuild(t *testing.T) {
 }
 
 func TestRoster_ExpiredOffsetsNeedNoRebuild(t *testing.T) {
-	repair := backfill.Backfill{Topic: "b", Why: backfill.GapRepair, State: backfill.Running, Gaps: []source.Gap{{Kind: source.GapMigration}}}
+	repair := backfill.Backfill{Topic: "b", Kind: backfill.Repair, State: backfill.Running, Gaps: []source.Gap{{Kind: source.GapMigration}}}
 
 	for name, tt := range map[string]struct {
 		report    group.Report

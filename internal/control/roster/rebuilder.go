@@ -77,7 +77,8 @@ func tablesUnderWay(all []backfill.Backfill, group string) map[string]bool {
 	tables := map[string]bool{}
 	for i := range all {
 		b := &all[i]
-		if b.For == group && b.Where == "" && len(b.IDs) == 0 && b.State == backfill.Running && (b.Automatic || b.Since == 0) {
+		sendsAllRows := b.Kind == backfill.AutoRebuild || b.Since == 0
+		if b.For == group && b.Kind.Sweeps() && b.State == backfill.Running && sendsAllRows {
 			tables[b.Table] = true
 		}
 	}

@@ -184,7 +184,7 @@ func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
 		running := groupOf("indexer", fromEarliest, true)
 		resend := func(topic string, edit func(*backfill.Backfill)) {
 			b := backfill.Backfill{
-				Topic: topic, For: "indexer", Why: backfill.Requested, State: backfill.Done, Began: time.Now(),
+				Topic: topic, For: "indexer", Kind: backfill.Rebuild, State: backfill.Done, Began: time.Now(),
 			}
 			edit(&b)
 			f.backfills = append(f.backfills, b)
@@ -204,7 +204,7 @@ func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
 		f.expectReport("indexer returned")
 
 		for _, edit := range []func(*backfill.Backfill){
-			func(b *backfill.Backfill) { b.Where = "id < 5" },
+			func(b *backfill.Backfill) { b.Kind = backfill.Filtered },
 			func(b *backfill.Backfill) { b.For = "other" },
 			func(b *backfill.Backfill) { b.State = backfill.Canceled },
 			func(b *backfill.Backfill) { b.State = backfill.Running }, // another table of the topic

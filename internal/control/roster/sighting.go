@@ -119,7 +119,7 @@ func (s *sighting) noteBackfills(backfills [][]backfill.Backfill) {
 		for i := range ofPipeline {
 			b := &ofPipeline[i]
 			switch isOwn := b.For == s.group.Name; {
-			case b.Where != "" || len(b.IDs) > 0 || b.Why == backfill.Touch || !isOwn && b.For != "":
+			case !b.Kind.Sweeps(), !isOwn && b.For != "":
 			case b.State == backfill.Done && s.topic(b.Topic) != nil && b.Began.After(s.resent[b.Topic].began):
 				s.resent[b.Topic] = resend{began: b.Began, repairsGap: b.RepairsLostChanges()}
 			case b.State == backfill.Running || b.State == backfill.Paused:

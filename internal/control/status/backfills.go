@@ -25,7 +25,7 @@ func (c *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 			if one.State == backfill.Done {
 				repairs = c.recentlyRepairedGaps(p.Name, one)
 			}
-			if !one.IsCompletionSummary() || len(repairs) > 0 {
+			if one.Kind != backfill.Summary || len(repairs) > 0 {
 				status.Backfills = append(status.Backfills, BackfillOf(p.Name, one))
 			}
 			status.Repairs = append(status.Repairs, repairs...)
@@ -46,7 +46,7 @@ func (c *Collector) addGaps(status *api.Status, p raftstate.Pipeline, all []back
 	summaries := map[string]*backfill.Backfill{}
 	for i := range all {
 		switch one := &all[i]; {
-		case one.IsCompletionSummary():
+		case one.Kind == backfill.Summary:
 			summaries[one.Table] = one
 		case one.State != backfill.Done: // a finished backfill does not cover a gap that was recorded again later
 			for _, g := range one.Gaps {
@@ -138,7 +138,7 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 			n.Paused++
 		case one.State == backfill.Running && one.Error != "":
 			n.Waiting++
-		case one.State == backfill.Running && one.Why != backfill.Refresh:
+		case one.State == backfill.Running && one.Kind != backfill.Refresh:
 			n.Running++
 		}
 	}
@@ -177,6 +177,8 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 // repair. The advice depends on the backfill's state, and is "" if there is none.
 func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
 	switch {
+	case one.State == backfill.Canceled && one.Withheld:
+		return "if the missing rows were deleted on purpose, purge them from stores and consumers: " + source.BackfillCommand(pipeline, one.Table)
 	case one.State == backfill.Canceled: // after a cancel, no backfill starts automatically
 		return source.BackfillCommand(pipeline, one.Table)
 	case one.Error != "":
@@ -210,7 +212,7 @@ func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 		Where:     one.Where,
 		For:       one.For,
 		Rate:      one.Rate,
-		Why:       string(one.Why),
+		Why:       string(one.Kind.Why()),
 		State:     string(one.State),
 		LastError: api.LastError{Error: one.Error, Fault: one.Fault},
 		Rows:      one.Rows,
@@ -218,19 +220,13 @@ func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 		FirstFill: one.IsInitialLoad(),
 	}
 
-	if one.SendsPartitions() {
-		b.Why = "partition"
-	}
-	if one.Automatic {
-		b.Why = api.WhyRebuild
-	}
-	if one.IsCompletionSummary() { // it keeps no estimate
+	if one.Kind == backfill.Summary { // it keeps no estimate
 		b.Total = -1
 	}
 	if one.Recent.Exists() {
 		b.Recent = &api.RecentStage{Rows: one.Recent.Rows, Done: !one.Recent.IsUnfinished()}
 	}
-	if !one.Began.IsZero() && (one.Since != 0 || one.IsCompletionSummary()) {
+	if !one.Began.IsZero() && (one.Since != 0 || one.Kind == backfill.Summary) {
 		b.Began = new(one.Began.UTC().Truncate(time.Millisecond))
 	}
 	if !one.Ended.IsZero() {

@@ -19,10 +19,10 @@ import (
 func TestCountBackfills_GroupsByState(t *testing.T) {
 	var fills []raftstate.Backfill
 	for i, data := range []string{
-		`{"why":"gap","state":"running"}`, `{"why":"order","state":"running"}`, `{"why":"refresh","state":"running"}`,
-		`{"why":"gap","state":"running","error":"GRANT"}`, `{"why":"refresh","state":"running","error":"GRANT"}`,
-		`{"why":"order","state":"paused","error":"GRANT"}`, `{"why":"order","state":"done"}`,
-		`{"why":"order","state":"failed","error":"syntax"}`, `{"why":"gap","state":"canceled"}`,
+		`{"kind":"repair","state":"running"}`, `{"kind":"resend","state":"running"}`, `{"kind":"refresh","state":"running"}`,
+		`{"kind":"repair","state":"running","error":"GRANT"}`, `{"kind":"refresh","state":"running","error":"GRANT"}`,
+		`{"kind":"resend","state":"paused","error":"GRANT"}`, `{"kind":"resend","state":"done"}`,
+		`{"kind":"resend","state":"failed","error":"syntax"}`, `{"kind":"repair","state":"canceled"}`,
 	} {
 		fills = append(fills, raftstate.Backfill{ID: uint64(i + 1), Revision: 1, Data: data})
 	}
@@ -40,7 +40,7 @@ func TestStatus_SuggestsNewBackfillIfRepairOfMissedChangesWasCanceled(t *testing
 		backfill.Running:  "wait: backfill 7 is resending the table (0 rows so far)",
 	} {
 		data, err := json.Marshal(backfill.Backfill{
-			Table: gap.Table, Why: backfill.GapRepair, State: state, Gaps: []source.Gap{gap},
+			Table: gap.Table, Kind: backfill.Repair, State: state, Gaps: []source.Gap{gap},
 		})
 		if err != nil {
 			t.Fatal(err)
@@ -79,7 +79,7 @@ func TestStatus_ShowsRepairsOfMissedChangesForOneDay(t *testing.T) {
 		"two days ago":                         {began.Add(-48 * time.Hour), began, ""},
 	} {
 		data, err := json.Marshal(backfill.Backfill{
-			Table: "public.items", Why: backfill.GapRepair, State: backfill.Done,
+			Table: "public.items", Kind: backfill.Summary, State: backfill.Done,
 			Topic: "items", Gaps: gaps, Rows: 7, Began: began, Ended: tt.ended,
 		})
 		if err != nil {
@@ -109,7 +109,7 @@ func TestStatus_ShowsBothStagesOfRepair(t *testing.T) {
 	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
 	cooling := backfill.Backfill{
 		Table: gap.Table,
-		Why:   backfill.GapRepair,
+		Kind:  backfill.Summary,
 		State: backfill.Done,
 		Gaps:  []source.Gap{gap},
 		Sent:  time.Now(),
@@ -131,7 +131,7 @@ func TestStatus_ShowsBothStagesOfRepair(t *testing.T) {
 		},
 	} {
 		repair := backfill.Backfill{
-			Table: gap.Table, Why: backfill.GapRepair, State: backfill.Running,
+			Table: gap.Table, Kind: backfill.Repair, State: backfill.Running,
 			Gaps: []source.Gap{gap}, Since: tt.since, Rows: tt.rows, Total: 500,
 			Recent: backfill.RecentStage{To: gap.To, Since: tt.horizon, Rows: 12},
 		}

@@ -77,7 +77,7 @@ func removeRepairsOfGoneTables(status *api.Status, state raftstate.Status) {
 
 	status.Repairs = slices.DeleteFunc(status.Repairs, func(r api.Repair) bool { return !captured[r.Pipeline][r.Table] })
 	status.Backfills = slices.DeleteFunc(status.Backfills, func(b api.Backfill) bool {
-		return b.Why == string(backfill.GapRepair) && b.State == string(backfill.Done) && !captured[b.Pipeline][b.Table]
+		return b.Why == string(backfill.WhyGap) && b.State == string(backfill.Done) && !captured[b.Pipeline][b.Table]
 	})
 }
 

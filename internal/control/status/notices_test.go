@@ -18,20 +18,20 @@ func TestOpenNotices_OnlyLaterBackfillOfWholeTableEndsNotice(t *testing.T) {
 		backfill backfill.Backfill
 		want     int
 	}{
-		{"a later one", backfill.Backfill{Table: table, State: backfill.Done, Began: later}, 0},
+		{"a later one", backfill.Backfill{Kind: backfill.Resend, Table: table, State: backfill.Done, Began: later}, 0},
 		{
 			"one that began earlier",
-			backfill.Backfill{Table: table, State: backfill.Done, Began: earlier, Ended: later},
+			backfill.Backfill{Kind: backfill.Resend, Table: table, State: backfill.Done, Began: earlier, Ended: later},
 			1,
 		},
-		{"a running one", backfill.Backfill{Table: table, State: backfill.Running, Began: later}, 1},
-		{"one of some rows", backfill.Backfill{Table: table, State: backfill.Done, Began: later, Where: "id < 9"}, 1},
+		{"a running one", backfill.Backfill{Kind: backfill.Resend, Table: table, State: backfill.Running, Began: later}, 1},
+		{"one of some rows", backfill.Backfill{Kind: backfill.Filtered, Table: table, State: backfill.Done, Began: later, Where: "id < 9"}, 1},
 		{
 			"one for one consumer",
-			backfill.Backfill{Table: table, State: backfill.Done, Began: later, For: "indexer"},
+			backfill.Backfill{Kind: backfill.Rebuild, Table: table, State: backfill.Done, Began: later, For: "indexer"},
 			1,
 		},
-		{"one of another table", backfill.Backfill{Table: "public.visits", State: backfill.Done, Began: later}, 1},
+		{"one of another table", backfill.Backfill{Kind: backfill.Resend, Table: "public.visits", State: backfill.Done, Began: later}, 1},
 	}
 
 	notices := []source.Notice{{Table: table, Since: since}, {Table: "public.dropped", Since: since}}

@@ -15,7 +15,7 @@ import (
 func TestCountOpenGaps_CountsRoutineGapOnlyIfNothingWillRepairIt(t *testing.T) {
 	routine := []source.Gap{{Table: "t", To: "1", Kind: source.GapPartition}}
 	repair := func(state backfill.State) []backfill.Backfill {
-		return []backfill.Backfill{{Table: "t", Why: backfill.GapRepair, State: state, Gaps: routine}}
+		return []backfill.Backfill{{Table: "t", Kind: backfill.Repair, State: state, Gaps: routine}}
 	}
 
 	for name, c := range map[string]struct {
@@ -27,7 +27,7 @@ func TestCountOpenGaps_CountsRoutineGapOnlyIfNothingWillRepairIt(t *testing.T) {
 		"its repair runs":       {repair(backfill.Running), backfill.All, 0},
 		"its repair is paused":  {repair(backfill.Paused), backfill.All, 1},
 		"that of an earlier gap is paused": {
-			[]backfill.Backfill{{Table: "t", Why: backfill.GapRepair, State: backfill.Paused}}, backfill.All, 1,
+			[]backfill.Backfill{{Table: "t", Kind: backfill.Repair, State: backfill.Paused}}, backfill.All, 1,
 		},
 		"it was canceled":   {repair(backfill.Canceled), backfill.Gaps, 1},
 		"backfills are off": {nil, backfill.Off, 1},

@@ -7,9 +7,11 @@
 //     nodes fail.
 //   - The sequence number of each row is reserved before the row is read, so a later change has a
 //     higher one.
-//   - Missed changes count as repaired only once Kafka has all rows, and then a final sweep
+//   - Missed changes count as repaired only once Kafka has all rows, and then the sweep. That
+//     message tells consumers to check the rows that were not sent.
 //
-// (the "sweep"). That message tells consumers to check the rows that were not sent.
+// Each backfill has a Kind, and kind.go has the table of what each kind does. Read that first, then
+// schedule.go for which backfill runs, worker.go for a turn, and sweep.go and guard.go for its end.
 //
 // Backfills take turns of about a second, in which they read and publish pages of rows. Changes
 // from the WAL or binlog have priority: a backfill pauses while they wait to be published.
@@ -57,7 +59,10 @@ const (
 // ShouldStartBackfillFor reports whether this mode automatically starts a backfill to repair the
 // given missed changes.
 func (m AutoStartMode) ShouldStartBackfillFor(missed source.Gap) bool {
-	return m == All || m == Gaps && missed.Kind != source.GapInitial
+	if missed.Kind == source.GapInitial {
+		return m == All
+	}
+	return m == All || m == Gaps
 }
 
 // Publisher publishes backfilled rows to Kafka. *pipeline.BackfillPublisher implements it.
@@ -69,6 +74,11 @@ type Publisher interface {
 	// PublishedInsertCount returns the number of inserts into a table that this process has
 	// published.
 	PublishedInsertCount(table string) uint64
+
+	// RowCount returns about how many rows a table has, going by the changes that Kafka has, and
+	// RestartRowCounts replaces some of those counts. Both may be called beside other methods.
+	RowCount(table string) source.RowCount
+	RestartRowCounts(ctx context.Context, counts map[string]source.RowCount) error
 
 	// AwaitLogEnd returns once Kafka has every change that was committed before the call, and
 	// AwaitGaps once the gaps up to then are stored too. Both may be called beside other methods.
@@ -146,7 +156,7 @@ type Timing struct {
 	// RetryRefusedAfter is the delay before retrying a backfill that needs an operator's action.
 	RetryRefusedAfter time.Duration
 	// Unguarded disables two safeguards: the delay before a risky sweep (see
-	// sweep.go), and the cooldown between two automatic backfills of a table.
+	// guard.go), and the cooldown between two automatic backfills of a table.
 	Unguarded bool
 }
 
@@ -190,7 +200,7 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 		Config:           r.cfg,
 		estimateRowCount: c.estimateRowCount,
 		backfills:        map[backfillKey]*activeBackfill{},
-		txWaiter:         newTxWaiter(r.cfg.Source, out, r.cfg.Logger),
+		readiness:        &readiness{waiter: newTxWaiter(r.cfg.Source, out, r.cfg.Logger)},
 		backoffs:         map[string]backoff{},
 		scanCooldowns:    map[string]time.Time{},
 		recentScans:      pace.NewAccount(recentShare),
@@ -200,8 +210,9 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 
 	var settling sync.WaitGroup
 	defer settling.Wait()
-	settling.Go(func() { s.txWaiter.run(ctx) })
+	settling.Go(func() { s.readiness.waiter.run(ctx) })
 	settling.Go(func() { w.gapWatch.run(ctx) })
+	settling.Go(func() { (&estimator{Config: r.cfg, out: out}).run(ctx) })
 
 	var lastTurn time.Time
 	for ctx.Err() == nil {
@@ -212,8 +223,7 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 
 		// The reader may have looked up a table before the DDL that has caused its new gap. It
 		// would then close that gap with rows under their old key.
-		if s.gapsBecameReady {
-			s.gapsBecameReady = false
+		if s.readiness.takeBecameReady() {
 			c.disconnect()
 		}
 

@@ -245,7 +245,7 @@ func TestBackfill_SchedulesDelayMessageOnlyForRecentlyChangedRows(t *testing.T) 
 		w := newSimulation(10)
 		w.lastID = 1
 		w.view.Backfills = []backfill.Backfill{{
-			ID: 1, Revision: 1, Table: items, Why: backfill.Requested,
+			ID: 1, Revision: 1, Table: items, Kind: backfill.Resend,
 			State: backfill.Running,
 		}}
 		router, err := route.New("shop", []route.Rule{{Match: "public.*", Delay: time.Minute}}, route.Encoding{})

@@ -13,6 +13,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// A table that fits into one page spends most of its time on round trips: Kafka acknowledges its
+// rows, then its sweep, and Raft stores the result. With thousands of tables, that would take
+// hours. A batch takes each of those steps once for many tables.
+
 const (
 	// batchTime is how long a batch collects turns.
 	batchTime = time.Second / pagesPerSecond
@@ -25,9 +29,7 @@ const (
 // errStaleBatch fails a batch that has waited for a slow query. Its rows may be outdated.
 var errStaleBatch = errors.New("the rows were read too long ago")
 
-// batch collects what is left to do for turns that have ended. A table that fits into one page
-// would otherwise spend most of its turn waiting: for Kafka to acknowledge its rows, then its
-// sweep, and for Raft to store the result. A batch takes each step once for all its turns.
+// batch collects what is left to do for turns that have ended.
 type batch struct {
 	turns       []*turn
 	began       time.Time
@@ -39,7 +41,8 @@ func (b *batch) isEmpty() bool { return len(b.turns) == 0 }
 // isDueAt reports whether the batch must be flushed before the given time.
 func (b *batch) isDueAt(t time.Time) bool {
 	full := len(b.turns) >= maxBatchTurns || b.rows >= maxRows || b.bytes >= source.MaxBatchBytes
-	return full || !b.isEmpty() && t.Sub(b.began) >= batchTime
+	isOld := !b.isEmpty() && t.Sub(b.began) >= batchTime
+	return full || isOld
 }
 
 // turn is one turn of a backfill. The backfill's fields run ahead of Kafka and Raft until the
@@ -190,7 +193,13 @@ func (w *worker) storeTurns(ctx context.Context, turns []*turn) {
 			writes = append(writes, t.summary)
 		}
 	}
-	saveAll(ctx, w.Repository, writes)
+	if err := w.restartRowCounts(ctx, turns); err == nil {
+		saveAll(ctx, w.Repository, writes)
+	} else {
+		for _, unsaved := range writes {
+			unsaved.err = err
+		}
+	}
 
 	var complete []*Backfill
 	var failed wait.ErrorDeduper
@@ -200,7 +209,7 @@ func (w *worker) storeTurns(ctx context.Context, turns []*turn) {
 		switch err := t.progress.err; {
 		case err == nil:
 			w.schedule.recordSaved(b, t.progress.stored)
-			w.schedule.forgetGaps(b.Table, t.progress.repaired)
+			w.schedule.readiness.forget(b.Table, t.progress.repaired)
 			if t.complete != nil {
 				complete = append(complete, t.complete)
 			}
@@ -228,14 +237,14 @@ func (w *worker) logComplete(ctx context.Context, all []*Backfill) {
 		rows += bf.Rows
 
 		level := slog.LevelInfo
-		if many || bf.isTouchWithWhereClause() { // there may be several touches a second
+		if many || bf.Kind == Touch { // there may be several touches a second
 			level = slog.LevelDebug
 		}
 
 		if bf.IsInitialLoad() { // "gap" would read as if changes had been lost
 			w.Logger.Log(ctx, level, "the initial load is complete", "table", bf.Table, "rows", bf.Rows)
 		} else {
-			w.Logger.Log(ctx, level, "a backfill is complete", "table", bf.Table, "rows", bf.Rows, "why", string(bf.Why), "gaps", len(bf.Gaps))
+			w.Logger.Log(ctx, level, "a backfill is complete", "table", bf.Table, "rows", bf.Rows, "why", string(bf.Kind.Why()), "gaps", len(bf.Gaps))
 		}
 	}
 

@@ -11,6 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// One long snapshot would keep the server from removing old row versions, so a table is read by
+// keyset pagination, each page in its own transaction. A page can then be older than a change that
+// is published beside it. Its sequence numbers are reserved before the read, so that the change
+// wins.
+
 // copier reads rows from the database and publishes them. Its buffers and its connection last for
 // one run of the pipeline.
 type copier struct {
@@ -102,7 +107,7 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 		Table:      b.Table,
 		Where:      b.Where,
 		Indexed:    b.shouldUseIndexScan(),
-		Local:      b.Why != Touch,
+		Local:      !b.Kind.CarriesChanges(),
 		Partitions: b.Partitions,
 		After:      after,
 		Limit:      limit,
@@ -133,7 +138,7 @@ func (c *copier) readPage(ctx context.Context, b *activeBackfill, after string, 
 func (c *copier) fetchPage(ctx context.Context, bf *Backfill, page source.Page, p *pageBuffer) error {
 	page.Children = bf.For != "" && c.Children != nil && c.Children(bf.For)
 	count := int64(page.Limit) + 1 // see sweepSmallTable
-	if bf.touchesRelatives() {
+	if bf.Kind.touchesRelatives() {
 		count *= 2 + route.MaxTouchRules // each row may have a tombstone, and touch other tables
 	}
 	first, err := c.out.ReserveSequenceNumbers(ctx, count)
@@ -181,7 +186,7 @@ type tableEnd struct {
 // After an error the result is false, and reading the next page reports the problem.
 func (c *copier) hasCopiedAllPreexistingRows(ctx context.Context, b *activeBackfill) bool {
 	began := time.Now()
-	if b.touchesRelatives() || b.Tenants != nil || began.Before(b.end.notBefore) {
+	if b.Kind.touchesRelatives() || b.Tenants != nil || began.Before(b.end.notBefore) {
 		return false
 	}
 
@@ -208,7 +213,7 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 	p.buf.Reset()
 	p.messages = p.messages[:0]
 
-	if bf.touchesRelatives() {
+	if bf.Kind.touchesRelatives() {
 		err = c.buildTouchMessages(ctx, bf, p)
 	} else {
 		for i := 0; i < len(p.batch.Changes) && err == nil; i++ {
@@ -221,6 +226,7 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 
 	// Compaction could replace a change by a message that stores skip.
 	routine := bf.IsRoutine() && !c.Router.HasTombstones(bf.Table)
+	isCausedByChanges := len(bf.Gaps) > 0 || bf.Kind.CarriesChanges()
 
 	for i := range p.messages {
 		m := &p.messages[i]
@@ -233,7 +239,8 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 		//   - The backfill was caused by changes (missed ones, or ones to another table), and
 		//     started less than m.Delay ago.
 		//   - The row itself has changed recently, so a delay message is already pending for it.
-		if (len(bf.Gaps) == 0 && bf.Why != Touch || time.Since(bf.Began) > m.Delay) && !c.out.IsRowAwaitingDelayMessage(m) {
+		followsRecentChanges := isCausedByChanges && time.Since(bf.Began) <= m.Delay
+		if !followsRecentChanges && !c.out.IsRowAwaitingDelayMessage(m) {
 			m.Delay = 0
 		}
 	}
@@ -249,7 +256,7 @@ func (c *copier) startPublish(ctx context.Context, b *activeBackfill, p *pageBuf
 	}
 
 	var over time.Duration
-	if rate := c.maxRowsPerSecond(&b.Backfill); rate > 0 && b.Why != Refresh && p.progress.Read >= minRows {
+	if rate := c.maxRowsPerSecond(&b.Backfill); rate > 0 && b.Kind != Refresh && p.progress.Read >= minRows {
 		// Spread the messages over 3/4 of the time that the rate limit allots to this page.
 		// Publishing then ends before the next page is due, and does not delay reading it.
 		over = min(time.Second, time.Duration(p.progress.Read)*time.Second/time.Duration(rate)*3/4)

@@ -37,7 +37,7 @@ func TestGap_ClosesAfterAllRowsAndSweepAreSent(t *testing.T) {
 				}
 				view := w.View()
 				if len(view.Gaps) != 1 || view.Gaps[0].To != "" ||
-					len(view.Backfills) != 1 || !view.Backfills[0].IsCompletionSummary() ||
+					len(view.Backfills) != 1 || view.Backfills[0].Kind != backfill.Summary ||
 					view.Backfills[0].Rows != int64(rows) {
 					t.Errorf("got %+v, want the gap that lasts, and the record of %d rows", view, rows)
 				}
@@ -169,8 +169,8 @@ func TestMissedChanges_AreNotRepairedByPartialBackfill(t *testing.T) {
 		w := newSimulation(10)
 		w.view.Gaps = []source.Gap{gap(items)}
 		w.view.Backfills = []backfill.Backfill{
-			{ID: 1, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, Where: "id < 5"},
-			{ID: 2, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, For: "search"},
+			{ID: 1, Revision: 1, Table: items, Kind: backfill.Filtered, State: backfill.Running, Where: "id < 5"},
+			{ID: 2, Revision: 1, Table: items, Kind: backfill.Rebuild, State: backfill.Running, For: "search"},
 		}
 		w.lastID = 2
 
@@ -216,7 +216,7 @@ func TestAutomaticBackfill_ReportsMissingPrivilegeAndFinishesAfterGrant(t *testi
 		w.readErr = nil
 		w.mu.Unlock()
 		w.waitFor(t, time.Minute, "the gap is closed after the GRANT", func() bool {
-			return len(w.view.Gaps) == 0 && w.view.Backfills[0].IsCompletionSummary()
+			return len(w.view.Gaps) == 0 && w.view.Backfills[0].Kind == backfill.Summary
 		})
 	})
 }
@@ -231,7 +231,7 @@ func TestManualBackfill_KeepsGapIfOldTransactionIsOpen(t *testing.T) {
 				w.view.Gaps, w.openFor = []source.Gap{gap(items)}, open
 				w.lastID = 1
 				w.view.Backfills = []backfill.Backfill{{
-					ID: 1, Revision: 1, Table: items, Why: backfill.Requested,
+					ID: 1, Revision: 1, Table: items, Kind: backfill.Resend,
 					State: backfill.Running,
 				}}
 

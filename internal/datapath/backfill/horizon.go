@@ -7,6 +7,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// To find the rows that were written during a gap, Postgres needs the oldest transaction id that
+// was open at its start. That cannot be asked afterwards, so it is saved while the pipeline is
+// healthy.
+
 // HorizonStore keeps horizons in the cluster.
 type HorizonStore interface {
 	// Horizons returns those of all pipelines, because a renamed pipeline has gaps that begin at
@@ -34,7 +38,8 @@ func (s *schedule) saveHorizons(ctx context.Context, view *View) {
 	}
 
 	current := db.CurrentHorizon()
-	if current == s.lastHorizon || s.lastHorizon != "" && db.HorizonAt([]source.Horizon{s.lastHorizon}, view.Checkpoint) == "" {
+	isLastAhead := s.lastHorizon != "" && db.HorizonAt([]source.Horizon{s.lastHorizon}, view.Checkpoint) == ""
+	if current == s.lastHorizon || isLastAhead {
 		return
 	}
 

@@ -10,6 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// A consumer may hold a row whose delete it has never seen. No query finds that row, so a backfill
+// of named ids publishes each id whether or not it exists.
+
 // MaxIDs is the most ids that one backfill can name. They are stored in Raft, and sent in one turn.
 const MaxIDs = 1000
 

@@ -18,7 +18,7 @@ func runIDs(t *testing.T, consumer string, ids ...string) (*simulation, backfill
 	w := newSimulation(1)
 	w.view.Gaps = []source.Gap{gap(items)}
 
-	order := backfill.Backfill{Table: items, IDs: ids, For: consumer, Why: backfill.Requested, State: backfill.Running}
+	order := backfill.Backfill{Table: items, IDs: ids, For: consumer, Kind: backfill.NamedIDs, State: backfill.Running}
 	if _, err := w.Save(t.Context(), order, nil); err != nil {
 		t.Fatal(err)
 	}

@@ -11,12 +11,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// QueuePartitions stores a backfill of some partitions of a table. Their rows are changes that the
-// WAL lacks, so it runs as a touch backfill: at once, and without a sweep. The partitions join those
-// that still wait; mergeQueryIntoPendingBackfill explains the race with a worker.
+// ATTACH and DETACH PARTITION move rows into or out of a table without a record in the WAL. Only
+// those partitions are read, and their rows are sent as the changes that the WAL lacks.
+
+// QueuePartitions stores a backfill of some partitions of a table. The partitions join those that
+// still wait; mergeQueryIntoPendingBackfill explains the race with a worker.
 func QueuePartitions(ctx context.Context, repo Repository, table string, p source.Partitions) error {
 	for {
-		bf := Backfill{Table: table, Partitions: p, Why: Touch, State: Running}
+		bf := Backfill{Table: table, Partitions: p, Kind: Partitions, State: Running}
 
 		waiting := slicesx.Find(repo.View().Backfills, func(other Backfill) bool {
 			return other.canMergeWith(&bf) && other.State == Running && other.Since == 0
@@ -31,9 +33,6 @@ func QueuePartitions(ctx context.Context, repo Repository, table string, p sourc
 		}
 	}
 }
-
-// SendsPartitions reports whether the backfill is from QueuePartitions.
-func (b *Backfill) SendsPartitions() bool { return !b.Partitions.IsZero() }
 
 // noteScan starts a table's cooldown if its partitions have cost as much as all its rows.
 func (s *schedule) noteScan(b *activeBackfill, page *source.Progress) {
@@ -50,7 +49,7 @@ func (s *schedule) noteScan(b *activeBackfill, page *source.Progress) {
 
 // isInScanCooldown reports whether a backfill of partitions must not start yet.
 func (s *schedule) isInScanCooldown(bf *Backfill, now time.Time) bool {
-	return bf.SendsPartitions() && bf.Since == 0 && now.Before(s.scanCooldowns[bf.Table])
+	return bf.Kind == Partitions && bf.Since == 0 && now.Before(s.scanCooldowns[bf.Table])
 }
 
 // touchAllRelatives replaces the backfill of an unpublished table's partitions. Such a table needs

@@ -6,6 +6,9 @@ import (
 	"time"
 )
 
+// Some writes never reach the log, and some consumers have bugs. Anti-entropy heals both by sending
+// every row again. To cause no peaks of load, a refresh spreads its pages over its whole interval.
+
 // refreshRows is the number of rows per page in a periodic backfill. The pages are spread over the
 // table's `refresh` interval.
 const refreshRows = 1000
@@ -39,7 +42,7 @@ func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted ma
 			s.Logger.DebugContext(ctx, "counting the rows of a table failed", "table", table, "err", err)
 			continue
 		}
-		writes = append(writes, &write{backfill: Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}})
+		writes = append(writes, &write{backfill: Backfill{Table: table, Kind: Refresh, State: Running, Began: now, Total: total}})
 	}
 
 	s.createAll(ctx, writes)
@@ -50,7 +53,7 @@ func (s *schedule) startPeriodicBackfills(ctx context.Context, alreadyStarted ma
 // the zero time, which means no wait.
 func (s *schedule) nextPageDueTime(bf *Backfill) time.Time {
 	every := s.refreshEvery[bf.Table]
-	if bf.Why != Refresh || every == 0 {
+	if bf.Kind.policy().start != onSchedule || every == 0 {
 		return time.Time{}
 	}
 	if bf.Total < 0 && bf.Rows == 0 {

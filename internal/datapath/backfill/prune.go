@@ -9,6 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// Every node holds the Raft state in memory and in each snapshot, so it must not grow with history.
+// This is the garbage collection of backfills.
+
 // pruneBackfills removes the backfills that are no longer needed:
 //   - unfinished backfills of tables that are no longer captured;
 //   - unfinished automatic backfills that have nothing left to repair, counting only the missed
@@ -35,7 +38,7 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	touched := map[string]bool{}
 	for i := range slices.Backward(view.Backfills) { // the newest first
 		bf := &view.Backfills[i]
-		if bf.IsCompletionSummary() {
+		if bf.Kind == Summary {
 			continue
 		}
 		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(gaps[g.Table], g) }) {
@@ -44,20 +47,19 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 			continue
 		}
 
-		_, known := s.covered[bf.Table]
-		known = known || bf.Tenants != nil
-		idle := bf.Why == GapRepair && !slices.ContainsFunc(gaps[bf.Table], s.Mode.ShouldStartBackfillFor)
-		gone := !bf.hasEnded() && (!known || idle) || bf.Why == Refresh && s.refreshEvery[bf.Table] == 0
-
-		if bf.hasEnded() && bf.Why != Refresh {
-			if bf.Why == Touch { // keep one per table, since there may be several a second
+		gone := s.isNeedless(bf, gaps[bf.Table])
+		if bf.hasEnded() && bf.Kind != Refresh {
+			if bf.Kind.CarriesChanges() { // keep one per table, since there may be several a second
 				gone = gone || touched[bf.Table]
 				touched[bf.Table] = true
 			}
 			if !gone {
 				finished++
 			}
-			gone = gone || finished > kept && (bf.Why != Requested || time.Since(bf.Ended) > watched)
+
+			mayBeWatched := bf.Kind.isAwaited() && time.Since(bf.Ended) <= watched
+			isSurplus := finished > kept && !mayBeWatched
+			gone = gone || isSurplus
 		}
 
 		switch {
@@ -78,15 +80,32 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	}
 }
 
+// isNeedless reports whether a backfill has lost its table or its purpose. gaps are its table's.
+func (s *schedule) isNeedless(bf *Backfill, gaps []source.Gap) bool {
+	if bf.Kind == Refresh && s.refreshEvery[bf.Table] == 0 {
+		return true
+	}
+	if bf.hasEnded() {
+		return false
+	}
+
+	_, isCaptured := s.covered[bf.Table]
+	hasTable := isCaptured || bf.Tenants != nil
+	isIdleRepair := bf.Kind == Repair && !slices.ContainsFunc(gaps, s.Mode.ShouldStartBackfillFor)
+	return !hasTable || isIdleRepair
+}
+
 // obsoleteSummaries returns the deletions of the summaries of completed backfills, except the last
-// summary of each table. A dropped table keeps its summary as long as its entry, so that the delete
-// guard knows its size if it returns.
+// summary of each table. A dropped table keeps its summary as long as its entry, so that its
+// cooldown holds if it returns.
 func (s *schedule) obsoleteSummaries(view *View) (deletions []*write) {
 	for i := range slices.Backward(view.Backfills) {
 		bf := &view.Backfills[i]
 		_, isCaptured := s.covered[bf.Table]
+		isListed := isCaptured || s.dropped[bf.Table]
+		isNeeded := isListed && s.lastFullBackfill[bf.Table] == bf
 
-		if bf.IsCompletionSummary() && (s.lastFullBackfill[bf.Table] != bf || !isCaptured && !s.dropped[bf.Table]) {
+		if bf.Kind == Summary && !isNeeded {
 			deletions = append(deletions, deletionOf(*bf))
 		}
 	}

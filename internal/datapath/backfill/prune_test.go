@@ -20,7 +20,7 @@ func TestPrune_KeepsFinishedManualBackfillsForAtLeastAMinute(t *testing.T) {
 		for id := uint64(1); id <= started; id++ {
 			w.view.Backfills = append(w.view.Backfills,
 				backfill.Backfill{
-					ID: id, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running,
+					ID: id, Revision: 1, Table: items, Kind: backfill.Filtered, State: backfill.Running,
 					Where: "id < 5",
 				})
 		}
@@ -51,7 +51,7 @@ func TestPrune_SummaryLastsAsLongAsEntryOfDroppedTable(t *testing.T) {
 		for _, table := range []string{"dropped", "forgotten"} {
 			w.lastID++
 			w.view.Backfills = append(w.view.Backfills,
-				backfill.Backfill{ID: w.lastID, Revision: 1, Table: table, Why: backfill.GapRepair, State: backfill.Done})
+				backfill.Backfill{ID: w.lastID, Revision: 1, Table: table, Kind: backfill.Summary, State: backfill.Done})
 		}
 
 		defer w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })()

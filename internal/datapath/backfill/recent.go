@@ -15,6 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// A new snapshot of a large table takes hours, although a short gap has changed only a few of its
+// rows. Postgres stamps each row version with its transaction id, so a repair can send those rows
+// first.
+
 const (
 	// recentShare is the share of one connection's time for finding recent rows.
 	recentShare = 0.25
@@ -57,7 +61,7 @@ type recentTurn struct {
 // interrupts a repair that is sending the whole table or awaiting its cooldown, which can take
 // hours.
 func (s *schedule) planRecentStages() {
-	if len(s.readyGaps) == 0 || s.Horizons == nil {
+	if len(s.readiness.ready) == 0 || s.Horizons == nil {
 		return
 	}
 
@@ -65,12 +69,12 @@ func (s *schedule) planRecentStages() {
 	horizons := map[source.Position]source.Horizon{} // gaps that were recorded together share a start
 
 	for _, b := range s.backfills {
-		if b.Why != GapRepair || b.State != Running {
+		if b.Kind != Repair || b.State != Running {
 			continue
 		}
 
 		served := b.Recent.To
-		own := s.readyGaps[b.Table]
+		own := s.readiness.ready[b.Table]
 		if last := s.lastFullBackfill[b.Table]; served == "" && last != nil {
 			served = last.Recent.To
 		}
@@ -113,10 +117,13 @@ func (s *schedule) isSendingRecentRows() bool {
 // mustPostponeWholeTable reports whether a repair's second stage must wait for the first stage of
 // another table, or for the cooldown, which its own first stage ignores.
 func (s *schedule) mustPostponeWholeTable(b *activeBackfill, now time.Time) bool {
-	if b.Why != GapRepair || b.Recent.IsUnfinished() {
+	if b.Kind != Repair || b.Recent.IsUnfinished() {
 		return false
 	}
-	return s.sendingRecent || b.Since == 0 && (b.ID == 0 || b.Recent.Exists()) && now.Before(s.cooldownEnd(b.Table))
+
+	wasNotBlocked := b.ID == 0 || b.Recent.Exists() // see saveBlockedBackfills
+	isInCooldown := b.Since == 0 && wasNotBlocked && now.Before(s.cooldownEnd(b.Table))
+	return s.sendingRecent || isInCooldown
 }
 
 // repairIfSmall skips the first stage if the whole table fits into one page, which costs less than

@@ -240,7 +240,7 @@ func TestRecent_IsSkippedOnlyForTableThatIsStillSmall(t *testing.T) {
 			w.view.Gaps = w.view.Gaps[:1]
 			w.lastID = 1
 			w.view.Backfills = []backfill.Backfill{{
-				ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair,
+				ID: 1, Revision: 1, Table: items, Kind: backfill.Summary,
 				State: backfill.Done, Rows: 10,
 			}}
 			defer w.start(t, nil)()

@@ -10,6 +10,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// Dropping yesterday's partition, or a cascade that the binlog omits, leaves a gap every day or
+// every second. A snapshot for each would keep a large table under a permanent scan. Such repairs
+// therefore share a small part of the pipeline's rate, one table at a time.
+
 const (
 	// routineShare is the share of the pipeline's rate that routine repairs use on average.
 	routineShare = 0.01
@@ -34,7 +38,10 @@ type Pacing struct {
 
 // isPrompt reports whether the repair of a gap needs no turn.
 func (p *Pacing) isPrompt(g source.Gap) bool {
-	return !g.Routine() || p.IsExempt != nil && p.IsExempt(g)
+	if !g.Routine() {
+		return true
+	}
+	return p.IsExempt != nil && p.IsExempt(g)
 }
 
 // isPaced reports whether a backfill is a routine repair that has needed a turn.
@@ -161,7 +168,9 @@ func (p *Pacing) pauseEnd(last map[string]*Backfill) (end time.Time) {
 func (p *Pacing) isTurnTaken(all []Backfill) bool {
 	for i := range all {
 		b := &all[i]
-		if b.State == Running && p.isPaced(b) && (b.Since == 0 || b.Error == "" && b.Sent.IsZero()) {
+		isSending := b.Error == "" && b.Sent.IsZero()
+		holdsTurn := b.Since == 0 || isSending
+		if b.State == Running && holdsTurn && p.isPaced(b) {
 			return true
 		}
 	}
@@ -199,9 +208,9 @@ func (s *schedule) dueGaps(view *View, taken map[source.Gap]bool) []source.Gap {
 // gap. Stores skip its messages, so they would wait for its end, and then for a second resend.
 func (s *schedule) restartOutrankedRepairs() {
 	for _, b := range s.backfills {
-		if b.State == Running && b.Since != 0 && b.IsRoutine() && !areRoutine(s.readyGaps[b.Table]) {
+		if b.State == Running && b.Since != 0 && b.IsRoutine() && !areRoutine(s.readiness.ready[b.Table]) {
 			b.resetProgress()
-			b.Gaps = s.readyGaps[b.Table]
+			b.Gaps = s.readiness.ready[b.Table]
 			b.notBefore = time.Time{}
 		}
 	}
@@ -217,7 +226,7 @@ func (s *schedule) lastRoutineRepair(b *Backfill) RoutineRepair {
 
 // IsRoutine reports whether the backfill has started by itself, and repairs only routine gaps.
 func (b *Backfill) IsRoutine() bool {
-	return b.Why == GapRepair && len(b.Gaps) > 0 && areRoutine(b.Gaps)
+	return b.Kind.Why() == WhyGap && len(b.Gaps) > 0 && areRoutine(b.Gaps)
 }
 
 func areRoutine(gaps []source.Gap) bool {

@@ -68,7 +68,7 @@ func (s *simulation) afterRoutineRepair(rows int64) {
 	now := time.Now()
 	s.lastID++
 	s.view.Backfills = append(s.view.Backfills, backfill.Backfill{
-		ID: s.lastID, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done,
+		ID: s.lastID, Revision: 1, Table: items, Kind: backfill.Summary, State: backfill.Done,
 		Gaps: []source.Gap{{Table: items, To: "0", Kind: source.GapPartition}},
 		Rows: rows, Sent: now, Ended: now, Took: time.Duration(rows) * time.Second / 20_000,
 

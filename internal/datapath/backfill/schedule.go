@@ -8,12 +8,15 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
+
+// Many backfills share one connection and one rate limit, and a large table must not starve a small
+// one. They are scheduled round-robin, in time slices. Operators and other components change them
+// only in Raft, so the schedule polls that state.
 
 // schedule tracks the unfinished backfills of a running pipeline, and picks the one to run next.
 // The backfills take turns, in time slices of about a second.
@@ -29,13 +32,7 @@ type schedule struct {
 	waiting       int               // how many backfills have an error, or have postponed their sweep
 	sendingRecent bool              // see isSendingRecentRows; as of the filling of queue
 
-	txWaiter                   *txWaiter
-	txWaitStarted              time.Time        // when the pending txWaiter request was sent; zero if none
-	txWaitFault                *kafkasync.Fault // why txWaiter is blocked, if an operator can fix it
-	readyGaps                  gapsByTable      // those that txWaiter has passed, the oldest first
-	gapsBecameReady            bool             // since Runner.Run last looked
-	tablesAwaitingTransactions map[string]bool  // tables with gaps that txWaiter has not passed
-	outrun                     map[string]bool  // see keepReadyGaps
+	readiness *readiness
 
 	covered      map[string]bool          // captured tables; false if interrupted
 	dropped      map[string]bool          // the dropped tables that still have an entry
@@ -45,7 +42,7 @@ type schedule struct {
 	// server's resources. The pause applies to all backfills of the table, because each of them
 	// would put the same load on the server.
 	backoffs         map[string]backoff
-	lastFullBackfill map[string]*Backfill // by table, the last full backfill; see canRepairGaps
+	lastFullBackfill map[string]*Backfill // by table, the last full backfill for all consumers
 	next             time.Time            // earliest time for any page; see throttleNextPage
 	rate             pace.Account         // enforces Config.Rate
 	recentScans      *pace.Account        // enforces recentShare
@@ -110,7 +107,7 @@ func (s *schedule) poll(ctx context.Context) {
 	if !sameTables {
 		s.indexCapturedTables(view.Covered)
 	}
-	if !same || len(s.txWaiter.answers) > 0 || time.Since(s.lastReload) >= reloadPause(&view) {
+	if !same || s.readiness.hasAnswer() || time.Since(s.lastReload) >= reloadPause(&view) {
 		s.reloadBackfillsFromRaft(ctx, &view)
 		s.view = view
 		s.lastReload = time.Now()
@@ -142,14 +139,16 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
 
 		stored[scheduleKey(bf)] = true
 		s.loadStoredBackfill(bf)
-		busy[bf.Table] = busy[bf.Table] || bf.Why == GapRepair && bf.State == Running
+		if bf.Kind == Repair && bf.State == Running {
+			busy[bf.Table] = true
+		}
 		if bf.State != Failed {
 			for _, g := range bf.Gaps {
 				taken[g] = true
 			}
 		}
 
-		if bf.Why == Refresh {
+		if bf.Kind == Refresh {
 			refreshed[bf.Table] = true
 			s.reschedulePeriodicBackfill(ctx, s.backfills[scheduleKey(bf)])
 		}
@@ -194,10 +193,11 @@ func (s *schedule) indexBackfills() {
 	s.waiting = 0
 
 	for _, b := range s.backfills {
-		if b.Why == Touch {
+		if b.Kind.CarriesChanges() {
 			s.touches = append(s.touches, b)
 		}
-		if b.State == Running && (b.Error != "" || !b.Sent.IsZero()) {
+		isHeldUp := b.Error != "" || !b.Sent.IsZero()
+		if b.State == Running && isHeldUp {
 			s.waiting++
 		}
 	}
@@ -243,7 +243,8 @@ func (s *schedule) awaitReload(b *activeBackfill) {
 // before the pipeline restarted.
 func (s *schedule) loadStoredBackfill(bf *Backfill) {
 	b := s.backfills[scheduleKey(bf)]
-	if bf.Why != Touch && (b == nil || b.Revision < bf.Revision) {
+	isNewOrChanged := b == nil || b.Revision < bf.Revision
+	if isNewOrChanged && !bf.Kind.CarriesChanges() {
 		// An operator has started or changed this backfill, so end the table's backoff. The
 		// operator may have fixed the cause of the backoff, for example by raising a resource limit
 		// of the database server.
@@ -287,9 +288,9 @@ func compareTurns(a, b *activeBackfill) int {
 	switch {
 	case order != 0:
 		return order
-	case a.Why == Touch && b.Why != Touch:
+	case a.Kind.CarriesChanges() && !b.Kind.CarriesChanges():
 		return -1
-	case a.Why != Touch && b.Why == Touch:
+	case !a.Kind.CarriesChanges() && b.Kind.CarriesChanges():
 		return 1
 	}
 	return cmp.Or(strings.Compare(a.Table, b.Table), cmp.Compare(a.ID, b.ID))
@@ -330,7 +331,7 @@ func (s *schedule) upcomingTables(n int) []string {
 // table. (A touch backfill republishes the rows that a change to another table affects.) While bf
 // waits, QueueTouchBackfill merges further changes into bf instead of storing a backfill for each.
 func (s *schedule) mustWaitForRunningTouch(bf *Backfill) bool {
-	if bf.Why != Touch || bf.Since != 0 {
+	if bf.Kind.policy().start != inLine || bf.Since != 0 {
 		return false
 	}
 	for _, b := range s.touches {
@@ -339,7 +340,8 @@ func (s *schedule) mustWaitForRunningTouch(bf *Backfill) bool {
 		// Do not wait if b is failing and has a WHERE condition. Kafka may be rejecting one of b's
 		// rows, and bf may not select that row. If b has no WHERE condition, bf would fail on the
 		// same row, so it waits.
-		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.isTouchWithWhereClause()) && b.canMergeWith(bf) {
+		mayFailAlone := b.Error != "" && b.Kind == Touch
+		if b.Since != 0 && b.State == Running && !mayFailAlone && b.canMergeWith(bf) {
 			return true
 		}
 	}

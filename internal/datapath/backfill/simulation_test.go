@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -69,6 +70,7 @@ type simulation struct {
 	logLag  time.Duration // how long the stream takes to publish the log's present end
 	logAsks int           // number of waits for that
 
+	counts map[string]source.RowCount // a table without an entry is known to be empty
 	view   backfill.View
 	lastID uint64
 	closed []source.Gap
@@ -77,7 +79,7 @@ type simulation struct {
 func newSimulation(rows int) *simulation {
 	w := &simulation{
 		tables: map[string][]int64{}, read: map[string]int64{}, shapes: map[string]string{},
-		columns: []string{"id"}, seq: 1000,
+		columns: []string{"id"}, seq: 1000, counts: map[string]source.RowCount{},
 	}
 	w.refusal = &kafkasync.Fault{Class: kafkasync.Stop, What: "the condition cannot be used"}
 
@@ -307,6 +309,22 @@ func (o outlet) PublishedInsertCount(string) uint64 {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.created
+}
+
+func (o outlet) RowCount(table string) source.RowCount {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if count, ok := o.counts[table]; ok {
+		return count
+	}
+	return measured(0)
+}
+
+func (o outlet) RestartRowCounts(_ context.Context, counts map[string]source.RowCount) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	maps.Copy(o.counts, counts)
+	return nil
 }
 
 func (o outlet) ReplicationLag() time.Duration {

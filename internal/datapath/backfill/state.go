@@ -11,16 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Why is the reason for a backfill.
-type Why string
-
-// The reasons for a backfill.
-const (
-	Requested Why = "order"   // an operator asked for it
-	GapRepair Why = "gap"     // started automatically to repair gaps (missed changes)
-	Refresh   Why = "refresh" // the table rule has a refresh interval
-	Touch     Why = "touch"   // a change to another table affects the rows
-)
+// A backfill of a large table outlives the node that began it. Its keyset cursor and all that its
+// end depends on are therefore one record in Raft, which the next leader resumes.
 
 // State is the state of a backfill.
 type State string
@@ -34,27 +26,24 @@ const (
 	Failed   State = "failed"
 )
 
-// Backfill is the stored state of one backfill. Its JSON is stored in the Raft log: fields are only
-// ever added.
+// Backfill is the stored state of one backfill. Its JSON is stored in the Raft log, so a change of
+// its fields needs a migration.
 type Backfill struct {
 	ID       uint64 `json:"-"`
 	Revision uint64 `json:"-"` // of the stored backfill; 0: it is not stored yet
 
+	Kind  Kind   `json:"kind"`
 	Table string `json:"table"`
 	Where string `json:"where,omitempty"` // a condition in the database's SQL; "": all rows
 	For   string `json:"for,omitempty"`   // the only consumer of the rows; "": all consumers
 	Rate  int    `json:"rate,omitempty"`  // maximum rows per second; 0: only the pipeline's limit
-	Why   Why    `json:"why"`
 	// IDs names the rows to publish, whether or not they exist; see publishIDs.
 	IDs []string `json:"ids,omitempty"`
-	// Automatic is set if the leader has requested the backfill, for a consumer that lacks messages.
-	// No operator has vouched for the table, so its sweep is guarded.
-	Automatic bool `json:"automatic,omitempty"`
 	// Through is set for the middle table of a chained touch, such as image -> variant ->
 	// product. The selected rows (variants) were already published. They are read only to find and
 	// publish the rows of the next table (products).
 	Through bool `json:"through,omitempty"`
-	// Partitions selects the rows of a touch backfill that stands for DDL; see QueuePartitions.
+	// Partitions selects the rows of a backfill of that kind; see QueuePartitions.
 	Partitions source.Partitions `json:"partitions,omitzero"`
 
 	// Tenants is set if Table stands for that table of all tenants. The backfill is then For a
@@ -87,27 +76,15 @@ type Backfill struct {
 	Took  time.Duration `json:"took,omitempty"`
 	Ended time.Time     `json:"ended,omitzero"`
 
+	// CountAtStart is the table's source.RowCount when the backfill started.
+	CountAtStart int64 `json:"count_at_start,omitempty"`
+	// Withheld is set from when the delete guard asks an operator until the sweep is sent, even if
+	// the backfill starts over.
+	Withheld bool `json:"withheld,omitempty"`
+
 	// LastRoutine is the table's last routine repair. Each complete backfill hands it on.
 	LastRoutine RoutineRepair `json:"last_routine,omitzero"`
 }
-
-// endsWithSweep reports whether the backfill ends with a sweep, which tells consumers to
-// delete the rows that were not sent. That is safe only if all rows were published. A touch
-// backfill never sweeps: it republishes rows because another table changed, so consumers have
-// missed no deletes.
-func (b *Backfill) endsWithSweep() bool { return b.Where == "" && len(b.IDs) == 0 && b.Why != Touch }
-
-// canRepairGaps reports whether the backfill publishes all rows to all consumers. Only
-// then does it repair the table's gaps (missed changes).
-func (b *Backfill) canRepairGaps() bool { return b.endsWithSweep() && b.For == "" }
-
-// isTouchWithWhereClause reports whether the backfill uses a WHERE condition to republish the rows
-// that a change to another table affects, such as the products of a renamed category.
-func (b *Backfill) isTouchWithWhereClause() bool { return b.Why == Touch && b.Where != "" }
-
-// touchesRelatives reports whether the backfill's rows touch those of other tables, as changed rows
-// do. A backfill of a whole table leaves that to the backfills of the other tables.
-func (b *Backfill) touchesRelatives() bool { return b.isTouchWithWhereClause() || b.SendsPartitions() }
 
 // hasEnded reports whether the backfill is done, canceled or failed.
 func (b *Backfill) hasEnded() bool {
@@ -117,7 +94,7 @@ func (b *Backfill) hasEnded() bool {
 // IsUnfinishedRepair reports whether the backfill will close the gaps that its table had at its
 // start.
 func (b *Backfill) IsUnfinishedRepair() bool {
-	return !b.hasEnded() && b.canRepairGaps() && b.Why != Refresh
+	return !b.hasEnded() && b.Kind.closesGaps()
 }
 
 // resetProgress makes the backfill start over at the table's first row.
@@ -154,7 +131,7 @@ func (b *Backfill) tableSchemaChanged(p *pageBuffer) bool {
 // without messages has no topic to compare.
 func (b *Backfill) tableSchemaOrTopicChanged(p *pageBuffer) bool {
 	topic := b.Topic
-	if len(p.messages) > 0 && !b.touchesRelatives() { // or the page may hold messages of other tables
+	if len(p.messages) > 0 && !b.Kind.touchesRelatives() { // or the page may hold messages of other tables
 		topic = p.messages[0].Topic
 	}
 
@@ -187,15 +164,14 @@ type Repository interface {
 	Save(ctx context.Context, bf Backfill, repaired []source.Gap) (Backfill, error)
 }
 
-// completionSummary returns the record that is kept of a completed backfill: the table's row count,
-// the missed changes that were repaired, and the duration. The latest summary of each table is
-// kept, but a table may have none.
+// completionSummary returns the record that is kept of a completed backfill: its rows, its gaps and
+// its duration. The latest summary of each table is kept, but a table may have none.
 func (b *Backfill) completionSummary(ended time.Time) Backfill {
 	return Backfill{
 		ID:       b.ID,
 		Revision: b.Revision,
 		Table:    b.Table,
-		Why:      GapRepair,
+		Kind:     Summary,
 		State:    Done,
 		Gaps:     b.Gaps,
 		Topic:    b.Topic,
@@ -210,12 +186,8 @@ func (b *Backfill) completionSummary(ended time.Time) Backfill {
 	}
 }
 
-// IsCompletionSummary reports whether b is the record that remains of a completed backfill; see
-// completionSummary.
-func (b *Backfill) IsCompletionSummary() bool { return b.State == Done && b.Why == GapRepair }
-
 // HasResentTable reports whether the backfill has sent all rows and its sweep to all consumers.
-func (b *Backfill) HasResentTable() bool { return b.State == Done && b.canRepairGaps() }
+func (b *Backfill) HasResentTable() bool { return b.State == Done && b.Kind.resendsTable() }
 
 // RepairsLostChanges reports whether the backfill makes up for changes that were really lost. It is
 // false for an initial load, although the rows that predate the pipeline are also recorded as a
@@ -227,7 +199,7 @@ func (b *Backfill) RepairsLostChanges() bool {
 // IsInitialLoad reports whether the backfill is the initial load, which sends only the rows that
 // predate the pipeline.
 func (b *Backfill) IsInitialLoad() bool {
-	return b.Why == GapRepair && len(b.Gaps) > 0 && !b.RepairsLostChanges()
+	return b.Kind.Why() == WhyGap && len(b.Gaps) > 0 && !b.RepairsLostChanges()
 }
 
 // EarliestNextAutoBackfill returns the end of the cooldown, after which the table's next automatic
@@ -240,7 +212,8 @@ func (b *Backfill) EarliestNextAutoBackfill() time.Time {
 // CooldownEnd returns when the table may be resent automatically for some gaps, if b is its last
 // full backfill. It is zero if there is no cooldown. A routine repair delays no other kind.
 func (b *Backfill) CooldownEnd(gaps []source.Gap) time.Time {
-	if !b.RepairsLostChanges() || b.IsRoutine() && !areRoutine(gaps) {
+	isOutranked := b.IsRoutine() && !areRoutine(gaps)
+	if !b.RepairsLostChanges() || isOutranked {
 		return time.Time{}
 	}
 	return b.EarliestNextAutoBackfill()
@@ -251,7 +224,9 @@ func lastFullBackfills(all []Backfill) map[string]*Backfill {
 	last := map[string]*Backfill{}
 	for i := range all {
 		b := &all[i]
-		if known := last[b.Table]; b.HasResentTable() && (known == nil || !b.Ended.Before(known.Ended)) {
+		known := last[b.Table]
+		isNewest := known == nil || !b.Ended.Before(known.Ended)
+		if b.HasResentTable() && isNewest {
 			last[b.Table] = b
 		}
 	}

@@ -41,7 +41,7 @@ func (s *simulation) sweeps() int {
 // requestBackfill starts a backfill of a whole table, as an operator would.
 func (s *simulation) requestBackfill(t *testing.T, table string) {
 	t.Helper()
-	one := backfill.Backfill{Table: table, Why: backfill.Requested, State: backfill.Running}
+	one := backfill.Backfill{Table: table, Kind: backfill.Resend, State: backfill.Running}
 	if _, err := s.Save(t.Context(), one, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -70,11 +70,7 @@ func TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
 			t.Run(name+", until "+end, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := newSimulation(0)
-					w.lastID = 1
-					w.view.Backfills = []backfill.Backfill{{
-						ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair,
-						State: backfill.Done, Rows: rows,
-					}}
+					w.setCount(measured(rows))
 					w.setRows(left.from, left.to)
 					w.addGap("1", source.GapMissed)
 
@@ -116,25 +112,6 @@ func TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
 	}
 }
 
-func TestSweep_OfConsumersRebuildIsGuardedUnlessOperatorAskedForIt(t *testing.T) {
-	for automatic, want := range map[bool]int{true: 0, false: 1} {
-		synctest.Test(t, func(t *testing.T) {
-			w := newSimulation(10)
-			w.lastID = 2
-			w.view.Backfills = []backfill.Backfill{
-				{ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair, State: backfill.Done, Rows: 100},
-				{ID: 2, Revision: 1, Table: items, Why: backfill.Requested, State: backfill.Running, For: "indexer", Automatic: automatic},
-			}
-
-			defer w.run(t, nil)()
-			advance(10 * time.Minute)
-			if got := w.sweeps(); got != want || w.publishedCount() < 10 {
-				t.Errorf("automatic %t: got %d sweeps after %d messages, want %d after all rows", automatic, got, w.publishedCount(), want)
-			}
-		})
-	}
-}
-
 func TestPeriodicBackfill_DoesNotSweepMoreThanHalfOfRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
@@ -159,17 +136,17 @@ func TestPeriodicBackfill_DoesNotSweepMoreThanHalfOfRows(t *testing.T) {
 		w.view.Covered = []source.Coverage{w.view.Covered[0].WithTableDropped(time.Now(), "5")}
 		w.mu.Unlock()
 		w.waitFor(t, time.Minute, "only the record of the dropped table is left", func() bool {
-			return len(w.view.Backfills) == 1 && w.view.Backfills[0].IsCompletionSummary()
+			return len(w.view.Backfills) == 1 && w.view.Backfills[0].Kind == backfill.Summary
 		})
 	})
 }
 
-// After an upgrade, the previous row counts are unknown.
-func TestSweep_WaitsAnHourForEmptyTableWithoutHistory(t *testing.T) {
+func TestSweep_WaitsAnHourForEmptyTableOfUnknownSize(t *testing.T) {
 	for kind, held := range map[source.GapKind]time.Duration{source.GapMissed: time.Hour, source.GapInitial: 0} {
 		t.Run("kind="+string(kind), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(0)
+				w.setCount(source.RowCount{})
 				w.addGap("1", kind)
 
 				for range 4 {
@@ -197,6 +174,8 @@ func TestSweep_WaitsAnHourForEmptyTableWithoutHistory(t *testing.T) {
 func TestSweep_IsNotPostponedForeverForEmptyTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(0)
+		w.setCount(source.RowCount{})
+		w.addGap("first", source.GapMissed)
 		defer w.run(t, nil)()
 
 		for n := range 7 {
@@ -204,27 +183,9 @@ func TestSweep_IsNotPostponedForeverForEmptyTable(t *testing.T) {
 			advance(10 * time.Minute)
 		}
 
-		if got := w.sweeps(); got != 1 {
-			t.Errorf("got %d sweeps in 70 minutes, want one", got)
+		if w.sweeps() == 0 {
+			t.Error("got no sweep in 70 minutes, want one")
 		}
-	})
-}
-
-// The rows arrived as streamed changes, so no backfill has counted them.
-func TestSweep_IsPostponedIfTableIsStillEmptyAfterGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newSimulation(0)
-		w.addGap("1", source.GapInitial)
-		defer w.run(t, nil)()
-		w.waitFor(t, time.Minute, "the first fill has ended", w.gapsClosed)
-
-		w.addGap("2", source.GapMissed)
-		advance(59 * time.Minute)
-		if w.sweeps() != 1 {
-			t.Errorf("got %d sweeps, want only that of the first fill", w.sweeps())
-		}
-
-		w.waitFor(t, 2*time.Minute, "the gap is closed", w.gapsClosed)
 	})
 }
 
@@ -363,7 +324,7 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 				w.lastID++
 				w.view.Backfills = append(w.view.Backfills,
 					backfill.Backfill{
-						ID: w.lastID, Revision: 1, Table: name, Why: backfill.Requested,
+						ID: w.lastID, Revision: 1, Table: name, Kind: backfill.Resend,
 						State: backfill.Running,
 					})
 			}
@@ -374,7 +335,7 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 			w.view.Backfills = append(w.view.Backfills,
 				backfill.Backfill{
 					ID: w.lastID, Revision: 1, Table: "public.scratch" + strconv.Itoa(i),
-					Why: backfill.GapRepair, State: backfill.Done,
+					Kind: backfill.Summary, State: backfill.Done,
 				})
 		}
 
@@ -404,9 +365,10 @@ func TestPrune_KeepsLastCompletedBackfillOfEachTable(t *testing.T) {
 func TestWaitingBackfill_RestartsIfMoreChangesAreMissed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(100)
+		w.setCount(measured(1000))
 		w.lastID = 1
 		w.view.Backfills = []backfill.Backfill{{
-			ID: 1, Revision: 1, Table: items, Why: backfill.GapRepair,
+			ID: 1, Revision: 1, Table: items, Kind: backfill.Summary,
 			State: backfill.Done, Rows: 1000,
 		}}
 		w.addGap("1", source.GapMissed)

@@ -12,6 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/tenant"
 )
 
+// With a schema for each tenant, one logical table is thousands of physical ones. A store loads
+// them as one backfill, whose cursor names a tenant and a key. One unreadable tenant holds up no
+// other.
+
 const (
 	// maxSkipped bounds Backfill.Skipped, and with it the size of a stored backfill.
 	maxSkipped = 200

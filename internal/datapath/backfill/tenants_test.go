@@ -42,7 +42,7 @@ func TestTenants_SharePages(t *testing.T) {
 		}
 		all := backfill.Backfill{
 			Table: "tenant_*.items", Tenants: &source.Tenants{Match: "tenant_*"},
-			Why: backfill.Requested, State: backfill.Running,
+			Kind: backfill.Load, State: backfill.Running,
 		}
 		if _, err := w.Save(t.Context(), all, nil); err != nil {
 			t.Fatal(err)

@@ -14,6 +14,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// A backfill competes with the application for the primary, and with live changes for Kafka. It
+// sizes its pages by their latency, as congestion control does, keeps to its rate limits, and backs
+// off when the server or the stream falls behind.
+
 const (
 	// targetPageReadTime is how long reading one page of rows from the database should take, not
 	// counting fixed costs such as the round trip. See adaptPageSize.
@@ -40,7 +44,7 @@ const (
 func (c *copier) nextPageSize(b *activeBackfill) int {
 	pageRows := c.maxPageRows(&b.Backfill)
 	first := initialRows
-	if b.Why == Refresh {
+	if b.Kind == Refresh {
 		pageRows = min(pageRows, refreshRows)
 		first = refreshRows
 	}
@@ -92,7 +96,8 @@ func (b *activeBackfill) adaptPageSize(page *source.Progress, usedIndex bool) {
 	// Estimate the fixed cost of a query from a page with the minimum number of rows, because so
 	// few rows take almost no time to read. That does not hold if the rows are large enough to
 	// reach the page's byte limit.
-	small := b.limit <= minRows && (b.rowsThatFit == 0 || b.rowsThatFit > minRows)
+	hasLargeRows := b.rowsThatFit > 0 && b.rowsThatFit <= minRows
+	small := b.limit <= minRows && !hasLargeRows
 	if small || page.Took < b.overhead {
 		b.overhead = page.Took
 	}
@@ -218,7 +223,7 @@ func (b backoff) doubled() backoff {
 // touchQueryRecentlyTimedOut reports whether bf is a touch backfill with a WHERE condition, on a
 // table where such a query has recently timed out. bf would then probably time out too.
 func (w *worker) touchQueryRecentlyTimedOut(bf *Backfill) bool {
-	return bf.isTouchWithWhereClause() && time.Now().Before(w.unindexed[bf.Table])
+	return bf.Kind == Touch && time.Now().Before(w.unindexed[bf.Table])
 }
 
 func missingIndexAdvice(table string) string {

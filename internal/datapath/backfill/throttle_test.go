@@ -30,6 +30,7 @@ func TestBackfill_ObeysRateLimitAndSlowsDownWhileReplicationLags(t *testing.T) {
 
 		w.mu.Lock()
 		w.behind, w.view.Gaps = time.Minute, []source.Gap{gap(lines), gap(items)}
+		w.counts[lines] = source.RowCount{} // so that the empty table is read again and again
 		before := w.pages
 		w.mu.Unlock()
 		advance(time.Minute)
@@ -87,13 +88,13 @@ func TestThrottle_UsesSmallPagesOnBusyDatabase(t *testing.T) {
 
 // A page may be slow regardless of its size.
 func TestThrottle_PausesAfterSlowPages(t *testing.T) {
-	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
-		t.Run(string(why), func(t *testing.T) {
+	for _, kind := range []backfill.Kind{backfill.Filtered, backfill.Touch} {
+		t.Run(string(kind), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(3000)
 				w.view.Backfills = []backfill.Backfill{{
 					ID: 1, Revision: 1, Table: items, Where: "(category = 5)",
-					Why: why, State: backfill.Running,
+					Kind: kind, State: backfill.Running,
 				}}
 				const each = 5 * time.Second
 				w.readTime = func(int) time.Duration { return each }
@@ -106,7 +107,7 @@ func TestThrottle_PausesAfterSlowPages(t *testing.T) {
 				if took, busy := time.Since(began), time.Duration(w.pages)*each; took < busy*3/2 {
 					t.Errorf("got a database that was busy for %s of %s, want at most two thirds", busy, took)
 				}
-				if why == backfill.Touch && w.pages > 3 {
+				if kind == backfill.Touch && w.pages > 3 {
 					t.Errorf("got %d queries, want at most 3 large pages", w.pages)
 				}
 			})
@@ -166,7 +167,7 @@ func TestRateLimitedBackfill_DoesNotSlowOtherBackfills(t *testing.T) {
 		w.tables[lines] = []int64{1001, 1002}
 		w.lastID = 1
 		w.view.Backfills = []backfill.Backfill{{
-			ID: 1, Revision: 1, Table: items, Why: backfill.Requested,
+			ID: 1, Revision: 1, Table: items, Kind: backfill.Resend,
 			State: backfill.Running, Rate: 1,
 		}}
 
@@ -236,7 +237,7 @@ func TestPeriodicBackfill_ShorterIntervalAppliesImmediately(t *testing.T) {
 		w := newSimulation(3)
 		w.lastID = 1
 		w.view.Backfills = []backfill.Backfill{{
-			ID: 1, Revision: 1, Table: items, Why: backfill.Refresh,
+			ID: 1, Revision: 1, Table: items, Kind: backfill.Refresh,
 			State: backfill.Running, Total: 3, Began: time.Now().Add(20 * 24 * time.Hour),
 		}}
 
@@ -300,7 +301,7 @@ func TestBackfill_BacksOffAndReportsErrorIfItsQueryKeepsTimingOut(t *testing.T) 
 		w := newSimulation(200)
 		w.view.Backfills = []backfill.Backfill{{
 			ID: 1, Revision: 1, Table: items, Where: "slow(id)",
-			Why: backfill.Requested, State: backfill.Running,
+			Kind: backfill.Filtered, State: backfill.Running,
 		}}
 		w.timesOut = func(source.Page) bool { return true }
 
@@ -323,14 +324,14 @@ func TestBackfill_BacksOffAndReportsErrorIfItsQueryKeepsTimingOut(t *testing.T) 
 // Each attempt takes the locks that other sessions need.
 func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
 	tier.Set(t, tier.Repair)
-	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
-		t.Run(string(why), func(t *testing.T) {
+	for _, kind := range []backfill.Kind{backfill.Filtered, backfill.Touch} {
+		t.Run(string(kind), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(200)
 				w.lastID = 1
 				w.view.Backfills = []backfill.Backfill{{
 					ID: 1, Revision: 1, Table: items, Where: "(category = 5)",
-					Why: why, State: backfill.Running,
+					Kind: kind, State: backfill.Running,
 				}}
 				w.readErr = &kafkasync.Fault{Class: kafkasync.Wait, What: "no room for locks", Err: source.ErrExhausted}
 
@@ -362,15 +363,15 @@ func TestBackfill_BacksOffAndReportsWhenDatabaseIsOutOfResources(t *testing.T) {
 // This happens on a corrupt block, or on a value that cannot be decoded.
 func TestBackfill_BacksOffAndReportsRepeatedReadErrors(t *testing.T) {
 	tier.Set(t, tier.Repair)
-	for _, why := range []backfill.Why{backfill.Requested, backfill.Touch} {
-		t.Run(string(why), func(t *testing.T) {
+	for _, kind := range []backfill.Kind{backfill.Filtered, backfill.Touch} {
+		t.Run(string(kind), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newSimulation(200)
 				w.tables[lines] = []int64{1001, 1002}
 				w.lastID = 1
 				w.view.Backfills = []backfill.Backfill{{
 					ID: 1, Revision: 1, Table: items, Where: "(category = 5)",
-					Why: why, State: backfill.Running,
+					Kind: kind, State: backfill.Running,
 				}}
 				w.readErr = errors.New("invalid page in block 7")
 

@@ -13,6 +13,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// A denormalized document goes stale when a row that it joins changes, and one renamed category can
+// fan out to a million products. The stream cannot wait for that query, so it is queued as a
+// backfill. Changes that arrive meanwhile are coalesced into one condition.
+
 const (
 	// maxWhere limits the length of a touch backfill's WHERE condition, which grows as the
 	// conditions for further changed rows are added with OR.
@@ -72,7 +76,11 @@ func queueWholeTableBackfills(ctx context.Context, repo Repository, r Router, qu
 // ErrChanged and is retried.
 func mergeQueryIntoPendingBackfill(all []Backfill, query route.TouchQuery) (Backfill, bool) {
 	count := 0
-	added := Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Why: Touch, State: Running}
+	added := Backfill{Table: query.Table, Where: query.Where, Through: query.Through, Kind: Touch, State: Running}
+	if query.Where == "" {
+		added.Kind = TouchAll
+	}
+
 	for i := range all {
 		if !all[i].canMergeWith(&added) || all[i].hasEnded() {
 			continue
@@ -91,12 +99,9 @@ func mergeQueryIntoPendingBackfill(all []Backfill, query route.TouchQuery) (Back
 	return added, count < maxTouchBackfills
 }
 
-// canMergeWith reports whether two backfills can be merged into one. Both must be touch backfills
-// of the same table, with the same Through setting. Either both or neither must have a WHERE
-// condition, and the same holds for partitions.
+// canMergeWith reports whether two backfills can be merged into one.
 func (b *Backfill) canMergeWith(other *Backfill) bool {
-	return b.Why == Touch && other.Why == Touch && b.Table == other.Table && b.Through == other.Through &&
-		b.isTouchWithWhereClause() == other.isTouchWithWhereClause() && b.SendsPartitions() == other.SendsPartitions()
+	return b.Kind.policy().start == inLine && b.Kind == other.Kind && b.Table == other.Table && b.Through == other.Through
 }
 
 // shouldUseIndexScan reports whether the query for the next page should use a database index for
@@ -104,13 +109,13 @@ func (b *Backfill) canMergeWith(other *Backfill) bool {
 // remaining matches to do so. With very many matches, these queries soon cost more in total than
 // one table scan. The backfill then switches to a scan from its last key.
 func (b *activeBackfill) shouldUseIndexScan() bool {
-	return b.isTouchWithWhereClause() && b.indexQueryTime <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
+	return b.Kind == Touch && b.indexQueryTime <= max(minSearchTime, time.Duration(b.Total)*scanPerRow)
 }
 
 // isCausedByWhereClause reports whether a read failed because of the WHERE condition of a touch
 // backfill. It tests whether the table can be read without the condition.
 func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err error) bool {
-	if !bf.isTouchWithWhereClause() || !errors.As(err, new(readError)) ||
+	if bf.Kind != Touch || !errors.As(err, new(readError)) ||
 		errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
 	}

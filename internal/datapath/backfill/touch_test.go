@@ -161,7 +161,7 @@ func TestTouchBackfill_QueuesOneWholeTableBackfillIfTooManyArePending(t *testing
 		w := newSimulation(3)
 		for range 20 {
 			w.view.Backfills = append(w.view.Backfills,
-				backfill.Backfill{ID: 100, Table: items, Where: "x", Why: backfill.Touch, State: backfill.Canceled})
+				backfill.Backfill{ID: 100, Table: items, Where: "x", Kind: backfill.Touch, State: backfill.Canceled})
 		}
 
 		for n := range 20 {

@@ -12,6 +12,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// Reading a table fails in many ways: a lock, a revoked privilege, a corrupt block, DDL in the
+// middle. None of them may hold up the other tables, or be retried so often that it burdens the
+// server. This file runs one time slice of a backfill, and picks the backoff for each kind of
+// failure.
+
 const (
 	// turnTime is how long a backfill runs before the next one gets its turn. Progress is stored at
 	// the end of each turn, so this is also how much work a crash repeats.
@@ -66,7 +71,7 @@ func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 		b.notBefore = b.lastServed.Add(retryAfter)
 	case isPageTimeout(err):
 		w.handlePageTimeout(ctx, b, err)
-	case fault != nil && b.SendsPartitions() && w.Router.IsUnpublishedTable(b.Table) && !errors.Is(err, source.ErrLocked):
+	case fault != nil && b.Kind == Partitions && w.Router.IsUnpublishedTable(b.Table) && !errors.Is(err, source.ErrLocked):
 		w.touchAllRelatives(ctx, b, fault)
 	case fault != nil:
 		if w.isCausedByWhereClause(ctx, &b.Backfill, err) {
@@ -150,11 +155,12 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 	}
 
 	b.notBefore = w.schedule.retryTime(after)
-	if b.Why == Touch || b.For != "" { // there are few of these, and a user waits for them
+	if b.Kind.CarriesChanges() || b.For != "" { // there are few of these, and a user waits for them
 		b.notBefore = time.Now().Add(after)
 	}
 
-	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.isTouchWithWhereClause() {
+	isLockedTouch := b.Kind == Touch && errors.Is(fault, source.ErrLocked)
+	if b.Error == fault.Error() || isLockedTouch {
 		// Do not save the fault to Raft if it is already there.
 		//
 		// Do not save a table lock error for a touch backfill either. With a saved error, each
@@ -165,7 +171,7 @@ func (w *worker) saveFaultAndDelayRetry(ctx context.Context, b *activeBackfill, 
 
 	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
 	b.SetFault(fault)
-	if fault.Class == kafkasync.Stop && b.Why == Requested {
+	if fault.Class == kafkasync.Stop && b.Kind.isAwaited() {
 		b.State = Failed
 		b.Ended = time.Now()
 	}
@@ -182,13 +188,13 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 			return err
 		}
 	}
-	if w.Router.IsUnpublishedTable(b.Table) && !b.SendsPartitions() {
+	if w.Router.IsUnpublishedTable(b.Table) && b.Kind != Partitions {
 		// This table's own rows are never published, so the backfill is already complete. Reading
 		// the table could even fail, because an unpublished table need not have a primary key.
 		w.markComplete(b)
 		return nil
 	}
-	if len(b.IDs) > 0 {
+	if b.Kind == NamedIDs {
 		return w.publishIDs(ctx, b)
 	}
 
@@ -228,13 +234,13 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 
 		if p.full {
 			w.flushBatch(ctx)
-		} else if after == "" && b.Why != Touch && !b.alone {
+		} else if after == "" && !b.Kind.CarriesChanges() && !b.alone {
 			return w.finishSmallTable(ctx, b, p)
 		}
 
 		before, after = p, p.progress.Last
 		w.copier.startPublish(ctx, b, p)
-		if p.full && timex.Later(time.Now(), w.schedule.nextPageAllowedAt(b)).Before(until) && b.Why != Refresh && !w.isHeld(&b.Backfill) {
+		if p.full && timex.Later(time.Now(), w.schedule.nextPageAllowedAt(b)).Before(until) && b.Kind != Refresh && !w.isHeld(&b.Backfill) {
 			continue
 		}
 
@@ -255,8 +261,8 @@ func (w *worker) copyPagesUntilTurnEnds(ctx context.Context, b *activeBackfill) 
 // numbers), and the missed changes that the backfill will repair.
 func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 	var gaps []source.Gap
-	if b.canRepairGaps() && b.Why != Refresh {
-		gaps = w.schedule.readyGaps[b.Table]
+	if b.Kind.closesGaps() {
+		gaps = w.schedule.readiness.ready[b.Table]
 	}
 
 	since, err := w.copier.out.ReserveSequenceNumbers(ctx, 1)
@@ -266,12 +272,13 @@ func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 
 	b.Since = since
 	b.Gaps = gaps
+	b.CountAtStart = w.copier.out.RowCount(b.Table).Rows
 	b.end = tableEnd{}
-	if b.Why != Refresh { // each round of a refresh begins when it is due
+	if b.Kind != Refresh { // each round of a refresh begins when it is due
 		b.Began = time.Now()
 	}
 
-	if b.Why == Touch {
+	if b.Kind.policy().start == inLine {
 		// Record in Raft that the backfill has started, so that QueueTouchBackfill stops adding
 		// WHERE conditions to it. Each added condition would restart the backfill, which might then
 		// never finish.

@@ -7,6 +7,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// A Raft write takes an fsync and a round trip, and a lost slot needs one for each of thousands of
+// tables. Writes that are in flight together share both, as in a group commit.
+
 // maxConcurrentWrites is how many backfills are stored concurrently. Raft commits concurrent
 // entries together, with one write to disk and one round trip.
 const maxConcurrentWrites = 64

@@ -66,7 +66,8 @@ func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 	all := []StatusPageButton{
 		storeButton("Verify", "Every document is loaded from the database and compared with the store. Nothing is changed.",
 			api.ManageStore{Store: s.Name, Do: "verify"}),
-		storeButton("Rebuild", "All documents are loaded and written again. The store stays readable.",
+		storeButton("Rebuild", "All documents are loaded and written again. The store stays readable. "+
+			"A Postgres, Redis or HTTP target loses the documents that the query does not return, even if the delete guard is withholding their deletes.",
 			api.ManageStore{Store: s.Name, Do: "rebuild"}),
 	}
 	if s.WriteOnly {
