@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -18,6 +19,10 @@ import (
 // writeStatus prints a status as text: the health verdict, then the pipelines, then the other
 // sections, which do not repeat the problems.
 func writeStatus(w io.Writer, s api.Status, allTables bool, now time.Time) error {
+	// "All is well" must not rest on an absent list: before an upgrade, the node sends none.
+	if s.Conditions == nil {
+		s.Conditions = diagnosis.OfCluster(&s, now)
+	}
 	escapeNewlines(&s)
 
 	var text strings.Builder
@@ -209,7 +214,7 @@ const maxListedTables = 100
 // each topic and delay, with the shortest delay first.
 func appendDelayTable(text *strings.Builder, all []api.Delay, now time.Time) {
 	var shown []api.Delay
-	for _, sum := range health.SummarizeDelayMessagesByDelay(all) {
+	for _, sum := range api.SummarizeDelayMessagesByDelay(all) {
 		shown = append(shown, sum.Worst()...)
 	}
 	appendTableIfNotEmpty(text, delayTableRows(shown, now))

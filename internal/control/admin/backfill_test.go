@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/admin/admintest"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -134,7 +135,7 @@ func TestCancelFailedBackfill_AllowsNewAutomaticRepair(t *testing.T) {
 	}
 
 	shown := api.Status{Backfills: n.MustExecute(t, api.ChangeBackfillState{ID: failed.ID, Do: "cancel"}).Backfills}
-	if got := health.Evaluate(&shown, time.Now()).Problems; len(got) != 0 {
+	if got := health.Evaluate(diagnosistest.Status(shown), time.Now()).Problems; len(got) != 0 {
 		t.Errorf("got %+v, want no problem", got)
 	}
 

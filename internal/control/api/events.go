@@ -22,6 +22,9 @@ type Event struct {
 	Text        string   `json:"text"` // one sentence, without a full stop
 	// Detail is absent without a token. Like Text, it quotes no row data.
 	Detail string `json:"detail,omitempty"`
+	// ForVisitors is the Text of a problem as a request without a token gets it. It is stored, but
+	// no response has it.
+	ForVisitors string `json:"for_visitors,omitempty"`
 }
 
 // ConcernsStore reports whether the event is about the named store.

@@ -41,15 +41,3 @@ func (e LastError) AsFault() kafkasync.Fault {
 
 // Text returns the error with its row data set apart.
 func (e LastError) Text() condition.Text { return condition.TextOf(new(e.AsFault())) }
-
-// WithoutRowData returns the error as an event may keep it.
-func (e LastError) WithoutRowData() LastError {
-	if e.Error == "" {
-		return e
-	}
-
-	text := e.Text()
-	public := text.WithoutRowData()
-	fault := &kafkasync.Fault{Kind: public.Reason, What: public.Headline(), Risk: public.Risk, Fix: public.Fix}
-	return LastError{Error: fault.Error(), Fault: fault}
-}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -27,6 +28,8 @@ type Status struct {
 	Consumers []Consumer `json:"consumers"`
 	Repairs   []Repair   `json:"repairs"`
 	Stores    []Store    `json:"stores"`
+	// Conditions holds those of all parts but the stores. It is absent if there is none.
+	Conditions []Condition `json:"conditions,omitempty"`
 	// Problems says since when each problem has lasted. It is absent if there is none.
 	Problems []Problem `json:"problems,omitempty"`
 	// ConsumersKnown is false while Kafka has not answered the leader. The Consumers list is then
@@ -178,6 +181,11 @@ type UncapturedTable struct {
 func NewUncapturedTable(table string, why error) UncapturedTable {
 	t := LastErrorOf(why)
 	return UncapturedTable{table, t.Error, t.Fault, errors.As(why, new(source.RulesOnlyError))}
+}
+
+// Text returns the reason with its row data set apart.
+func (u *UncapturedTable) Text() condition.Text {
+	return LastError{Error: u.Why, Fault: u.Fault}.Text()
 }
 
 // Delay is the status of delay messages for one topic and delay. The delayer sends each

@@ -249,3 +249,15 @@ func summarizeRepairs(repairs []Repair) []Repair {
 		return sum
 	})
 }
+
+// DistinctTables lists each table once, although a table may have several gaps.
+func DistinctTables(gaps []*Gap) (tables []string) {
+	listed := map[string]bool{}
+	for _, g := range gaps {
+		if !listed[g.Table] {
+			listed[g.Table] = true
+			tables = append(tables, TableLabel(g.Table, g.Count))
+		}
+	}
+	return tables
+}

@@ -240,6 +240,9 @@ func (j *journal) events() []api.Event {
 	for i := range j.Entries {
 		e := j.Entries[i].Event
 		e.Text += e.Likewise()
+		if e.ForVisitors != "" {
+			e.ForVisitors += e.Likewise()
+		}
 		all[i] = e
 	}
 	return all

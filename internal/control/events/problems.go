@@ -2,7 +2,6 @@ package events
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -21,9 +20,10 @@ func problemsOf(status *api.Status, now time.Time) (all []fact) {
 		}
 	}
 
-	for _, p := range health.UnmergedProblems(withoutRowData(*status), now) {
+	public := health.Headlines(status.WithTexts((*condition.Condition).ForVisitor))
+	for _, p := range health.UnmergedProblems(status.WithTexts((*condition.Condition).WithoutRowData)) {
 		for _, id := range p.IDs {
-			f := newProblem(id, &p)
+			f := newProblem(id, &p, public[id])
 			if p.Listed != "" && p.Since.Before(now) { // a timeout is older than its first report
 				f.event.Time = asStored(p.Since)
 			}
@@ -40,36 +40,15 @@ func problemsOf(status *api.Status, now time.Time) (all []fact) {
 	return all
 }
 
-func newProblem(id string, p *health.Problem) fact {
+func newProblem(id string, p *health.Problem, forVisitors string) fact {
 	pipeline, store := health.SubjectOf(id)
 	e := api.Event{Kind: api.EventProblem, Pipeline: pipeline, Store: store, Text: tidy(p.What), Detail: tidy(p.Detail)}
+	e.ForVisitors = tidy(forVisitors)
 
-	return newFact(id, e).endingWith(api.EventResolved, "Resolved: "+e.Text)
-}
-
-// withoutRowData returns a status whose problems an event may keep.
-func withoutRowData(status api.Status) *api.Status {
-	status.Stores = edited(status.Stores, func(s *api.Store) { s.Conditions = s.Conditions.WithoutRowData() })
-	status.Cluster.Nodes = edited(status.Cluster.Nodes, func(n *api.Node) { n.LastError = n.WithoutRowData() })
-	status.Delays = edited(status.Delays, func(d *api.Delay) { d.LastError = d.WithoutRowData() })
-	status.Backfills = edited(status.Backfills, func(b *api.Backfill) { b.LastError = b.WithoutRowData() })
-
-	status.Pipelines = edited(status.Pipelines, func(p *api.Pipeline) {
-		p.LastError = p.WithoutRowData()
-		p.Uncaptured = edited(p.Uncaptured, func(u *api.UncapturedTable) {
-			public := api.LastError{Error: u.Why, Fault: u.Fault}.WithoutRowData()
-			u.Why, u.Fault = public.Error, public.Fault
-		})
-	})
-	return &status
-}
-
-func edited[T any](all []T, edit func(*T)) []T {
-	all = slices.Clone(all)
-	for i := range all {
-		edit(&all[i])
-	}
-	return all
+	const resolved = "Resolved: "
+	f := newFact(id, e).endingWith(api.EventResolved, resolved+e.Text)
+	f.end.ForVisitors = resolved + e.ForVisitors
+	return f
 }
 
 // damageOf returns a silent fact for each store's last damage. For damage that the journal does not
@@ -87,7 +66,7 @@ func damageOf(stores []api.Store, known *journal) (all []fact) {
 		if _, seen := known.Open[key]; !seen {
 			c := condition.Condition{Kind: condition.Damage, Effect: condition.Warns, Text: diagnosis.DamageText()}
 			p := health.ProblemOf(s, &c)
-			problem := newProblem(p.IDs[0], &p)
+			problem := newProblem(p.IDs[0], &p, p.What)
 			problem.event.Time = s.DamagedAt
 			all = append(all, problem)
 		}

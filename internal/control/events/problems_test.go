@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
@@ -179,6 +180,36 @@ func TestRecorder_DatesTimeoutFromItsRequest(t *testing.T) {
 		}
 		if since := status.Stores[0].Conditions[0].Since; !since.Equal(began) || !status.Problems[0].Since.Equal(began) {
 			t.Errorf("got %v and %+v, want both since %v", since, status.Problems, began)
+		}
+	})
+}
+
+func TestRecorder_StoresNoKeyOfStalledMessage(t *testing.T) {
+	simulate(t, func(w *fixture) {
+		stalled := &api.StalledMessage{Topic: "users", Failing: true, Table: "public.users", Key: secret}
+		w.edit(func() {
+			w.status.Consumers = []api.Consumer{{Group: "mailer", Running: true, Lag: 1, IdleSeconds: 600, Stalled: stalled}}
+		})
+		w.advance(time.Minute)
+
+		w.expectEvents(api.EventProblem, "Consumer mailer is blocked by the message at offset 0 of partition 0 of topic users")
+		if got := w.storedJSON(); strings.Contains(got, secret) {
+			t.Errorf("got %s, want no row data", got)
+		}
+	})
+}
+
+func TestRecorder_KeepsHeadlineForVisitors(t *testing.T) {
+	simulate(t, func(w *fixture) {
+		w.failStores(&kafkasync.Fault{Kind: faultkind.KafkaUnreachable, What: "Kafka at k:9092 is away", Fix: "start it"}, "search")
+		w.advance(time.Minute)
+		w.setStore(api.Store{Name: "search"})
+		w.advance(time.Minute)
+
+		const want = "Store search is waiting: Kafka is unreachable"
+		got := slices.Concat(w.eventsOfKind(api.EventProblem), w.eventsOfKind(api.EventResolved))
+		if len(got) != 2 || got[0].ForVisitors != want || got[1].ForVisitors != "Resolved: "+want {
+			t.Errorf("got %+v, want the start and the end of %q", got, want)
 		}
 	})
 }

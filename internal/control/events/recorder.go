@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
@@ -125,6 +126,13 @@ func (r *Recorder) AddProblems(status *api.Status) {
 	for _, p := range problems {
 		if p.listed == "" {
 			status.Problems = append(status.Problems, api.Problem{ID: p.key, Since: since(p.key), Text: p.event.Text})
+		}
+	}
+
+	for i := range status.Conditions {
+		c := &status.Conditions[i]
+		for _, id := range c.ProblemIDs() {
+			c.Since = timex.EarlierKnown(c.Since, since(id))
 		}
 	}
 

@@ -1,5 +1,5 @@
 // Package status collects the status of the cluster, from the Raft state, the pipelines of this
-// node, the other nodes and Kafka. Package health decides what the status means.
+// node, the other nodes and Kafka. Package diagnosis decides what the status means.
 package status
 
 import (
@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/roster"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
@@ -139,8 +140,9 @@ func (c *Collector) Events() []api.Event {
 	return c.Journal.Events()
 }
 
-// addProblems completes a status with the start of each of its problems.
+// addProblems completes a status with its conditions, and the start of each.
 func (c *Collector) addProblems(status *api.Status) {
+	status.Conditions = diagnosis.OfCluster(status, time.Now())
 	if c.Journal != nil {
 		c.Journal.AddProblems(status)
 	}

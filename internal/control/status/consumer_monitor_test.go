@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/roster"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
@@ -209,7 +210,7 @@ func TestRepair_IsNotHealedIfConsumerIgnoresSweeps(t *testing.T) {
 // wantProblem checks that the status has one problem, with all texts, or none without texts.
 func (m *monitored) wantProblem(after time.Duration, texts ...string) {
 	m.t.Helper()
-	problems := health.UnmergedProblems(m.pass(after), time.Now())
+	problems := health.UnmergedProblems(diagnosistest.Status(*m.pass(after)))
 	if len(problems) != min(1, len(texts)) {
 		m.t.Fatalf("got the problems %+v, want one for %q", problems, texts)
 	}

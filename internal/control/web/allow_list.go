@@ -13,7 +13,8 @@ import (
 
 // allowList says what a request without a token may see: names, states, positions, counts, lags and
 // times. Never list a text that can be built from an error, a query or a row. Even our own sentence
-// may quote one, and nothing tells that afterwards.
+// may quote one, and nothing tells that afterwards. The kinds of conditions and faults decide about
+// their texts: see condition.Condition.ForVisitor.
 type allowList struct {
 	// fields has the public fields of each struct. A field that holds structs needs no entry,
 	// because their own fields decide.
@@ -21,20 +22,14 @@ type allowList struct {
 	// constants are public in any field. They are sentences that programs compare, like states.
 	constants []string
 	// The sentences of these kinds consist only of names, counts and times.
-	conditions []condition.Kind
-	events     []api.EventKind
+	events []api.EventKind
 }
 
 func newAllowList() *allowList {
 	l := &allowList{
 		fields:    map[reflect.Type][]string{},
 		constants: []string{source.CauseInitialSnapshot, record.WhyRepair},
-		conditions: []condition.Kind{
-			condition.Paused, condition.NoProcess, condition.Removed, condition.InvalidConfig, condition.ConfigsDiffer,
-			condition.Rejected, condition.Damage, condition.Differs, condition.Drift, condition.HeldDeletes,
-			condition.Lag, condition.Throttled,
-		},
-		events: []api.EventKind{api.EventLeader, api.EventNode, api.EventBackfill, api.EventReload},
+		events:    []api.EventKind{api.EventLeader, api.EventNode, api.EventBackfill, api.EventReload},
 	}
 
 	l.allowCluster()
@@ -55,6 +50,7 @@ func (l *allowList) allowCluster() {
 	l.allow(api.Status{}, "ConsumersKnown")
 	l.allow(api.Cluster{}, "ID Leader")
 	l.allow(api.Node{}, "ID Role Lag Reachable")
+	l.allow(api.Condition{}, "Part Names Title Example Affects Tables Stores")
 	l.allow(api.Problem{}, "ID Since")
 	l.allow(api.Event{}, "Time Kind Pipeline Store OtherStores")
 

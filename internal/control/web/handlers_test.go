@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/web"
 )
 
@@ -143,6 +144,7 @@ func TestStatusJSON_MatchesGoldenFiles(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
+			tt.status.Conditions = []api.Condition{} // they have a file of their own
 			url := startServer(t, web.Config{Token: "s3cret"}, &reporter{status: tt.status}, prometheus.NewRegistry())
 
 			got := request(t, http.MethodGet, url+"/api/status", "Bearer s3cret")
@@ -152,6 +154,16 @@ func TestStatusJSON_MatchesGoldenFiles(t *testing.T) {
 			checkGolden(t, tt.file, got.body)
 		})
 	}
+}
+
+func TestConditionsJSON_MatchesGoldenFile(t *testing.T) {
+	status := diagnosistest.StatusAt(statusWithRemoved(), time.Date(2026, 11, 21, 10, 31, 0, 0, time.UTC))
+
+	text, err := json.MarshalIndent(status.Conditions, "", "  ")
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkGolden(t, "conditions.json", string(text)+"\n")
 }
 
 func TestStatusJSON_RoundTrips(t *testing.T) {

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"html/template"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -144,8 +143,8 @@ func (l *pageLayout) viewProblems(problems []health.Problem) []problemView {
 		if !p.Since.IsZero() {
 			views[i].Began = l.formatMoment(p.Since)
 		}
-		if p.Redacted || strings.Contains(p.What+p.Detail, api.Hidden) {
-			views[i].Detail = strings.TrimPrefix(p.Detail+". The full text can quote row data, and needs a token.", ". ")
+		if p.Redacted {
+			views[i].Detail = human.Join(". ", p.Detail, "The full text can quote row data, and needs a token.")
 			views[i].Login = l.Login
 		}
 	}

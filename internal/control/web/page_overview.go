@@ -49,7 +49,7 @@ type consumerView struct {
 }
 
 type delayView struct {
-	health.DelaySum
+	api.DelaySum
 	Due    string
 	Topics []topicView
 }
@@ -87,7 +87,7 @@ func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minu
 	o.Stores = o.storeRows(s.Stores, history)
 	o.addConsumers(s)
 
-	for _, d := range health.SummarizeDelayMessagesByDelay(s.Delays) {
+	for _, d := range api.SummarizeDelayMessagesByDelay(s.Delays) {
 		shown := delayView{DelaySum: d, Due: human.TimeUntilDue(d.Waiting, d.NextDue, now)}
 		for _, topic := range d.Worst() {
 			shown.Topics = append(shown.Topics, topicView{topic, human.TimeUntilDue(topic.Waiting, topic.NextDue, now)})

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"net/http"
 	"reflect"
 	"slices"
@@ -8,13 +9,9 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
-
-// hiddenFix also has to help on a node without any token.
-const hiddenFix = "to see the cause and its fix, use http.token; if the config file has none, add it and restart the node\n" +
-	"or run 'kafkasync check', and read the node's log"
 
 // hasReadAccess reports whether a request carries http.read_token or http.token.
 func (h *handlers) hasReadAccess(r *http.Request) bool {
@@ -35,7 +32,11 @@ func (h *handlers) summaryFor(r *http.Request) api.Status {
 
 // eventsFor returns the events that a request may see, the oldest first.
 func (h *handlers) eventsFor(r *http.Request) []api.Event {
-	return visibleTo(h, r, h.report.Events())
+	all := slices.Clone(visibleTo(h, r, h.report.Events()))
+	for i := range all {
+		all[i].ForVisitors = ""
+	}
+	return all
 }
 
 // visibleTo returns what a request may see of a value. Only a token counts, and neither the
@@ -96,44 +97,36 @@ func (l *allowList) copyStruct(to, from reflect.Value) {
 	// These types have sentences of several parts, or fields that are absent instead of hidden.
 	switch public := to.Addr().Interface().(type) {
 	case *kafkasync.Fault:
-		*public = kafkasync.Fault{What: api.Hidden, Fix: hiddenFix}
-	case *api.Pipeline:
-		describePause(public)
+		hidden := &kafkasync.Fault{What: api.Hidden, Fix: condition.FixNeedsToken}
+		*public = *cmp.Or(condition.FaultForVisitor(new(from.Interface().(kafkasync.Fault))), hidden)
+	case *api.LastError:
+		if public.Fault != nil && public.Fault.Kind != "" {
+			public.Error = public.Fault.Error()
+		}
+	case *api.Status:
+		headlines := health.Headlines(public)
+		for i := range public.Problems {
+			public.Problems[i].Text = cmp.Or(headlines[public.Problems[i].ID], api.Hidden)
+		}
 	case *api.Store:
 		public.Query = ""
 		if public.Conditions != nil { // the error and the warnings repeat them
 			public.SetConditions(public.Conditions)
 		}
 	case *condition.Condition:
-		public.Text = l.conditionText(from.Interface().(condition.Condition))
+		public.Text = new(from.Interface().(condition.Condition)).ForVisitor()
 	case *api.Event:
 		public.Text = l.eventText(from.Interface().(api.Event))
 		public.Detail = ""
 	}
 }
 
-// describePause replaces the hidden error of a paused pipeline, so that it does not look broken.
-func describePause(p *api.Pipeline) {
-	if p.Shown() == "paused" && p.Error != "" {
-		p.LastError = api.LastErrorOf(&kafkasync.Fault{
-			Kind: faultkind.Paused,
-			What: "paused by an operator since " + p.PausedSince.Format(time.DateTime+" MST"),
-			Fix:  api.Resume{Pipeline: p.Name}.CommandLine(),
-		})
-	}
-}
-
-func (l *allowList) conditionText(c condition.Condition) condition.Text {
-	if c.Opaque || !slices.Contains(l.conditions, c.Kind) {
-		return condition.Text{What: api.Hidden + " (" + string(c.Kind) + ")", Fix: hiddenFix, Redacted: true}
-	}
-	return condition.Text{What: c.What, Risk: c.Risk, Fix: c.Fix, Redacted: c.Details() != ""}
-}
-
 func (l *allowList) eventText(e api.Event) string {
 	switch {
 	case slices.Contains(l.events, e.Kind):
 		return e.Text
+	case e.ForVisitors != "":
+		return e.ForVisitors
 	case e.Store != "":
 		return "Store " + e.Store + ": " + api.Hidden
 	case e.Pipeline != "":

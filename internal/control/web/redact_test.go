@@ -2,10 +2,12 @@ package web_test
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
 	"net/http"
+	"os"
 	"reflect"
 	"regexp"
 	"slices"
@@ -19,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/web"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/histogram"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/condition/conditiontest"
@@ -28,7 +31,7 @@ import (
 // publicTexts are the text fields that need no token. Each is a name, a state or a position.
 const publicTexts = `
 	Cluster.ID Cluster.Leader Node.ID Node.Role Problem.ID
-	Event.Kind Event.Pipeline Event.Store Event.OtherStores
+	Event.Kind Event.Pipeline Event.Store Event.OtherStores Event.ForVisitors
 	Consumer.Group ConsumerTopic.Topic ExpiredConsumer.Group ExpiredConsumer.Cause ExpiredConsumer.Topics
 	StalledMessage.Topic DeadLetters.Topic
 	UncheckedConsumers.Denied
@@ -41,6 +44,7 @@ const publicTexts = `
 	Store.Name Store.Pipeline Store.Table Store.Kind Store.Target Store.Generation Store.State
 	Store.Updates Store.WaitingFor Store.StaleStage StoreTenants.Failing StoreTenants.Uncaptured
 	Condition.Kind Condition.Subject Condition.Effect Condition.Generation Condition.Tenants
+	Condition.Part Condition.Names Condition.Title Condition.Example Condition.Affects Condition.Tables Condition.Stores
 	StoreTable.Name StoreTable.Mode Advice.Kind DeferredRows.Column
 	Reconciliation.HeldTenants Damage.State Verification.Omitted
 	Snapshot.Name Snapshot.Published Snapshot.Restarts TableOp.Table`
@@ -171,7 +175,10 @@ func TestRequestWithoutToken_GetsOnlyListedTexts(t *testing.T) {
 func TestRequestWithToken_GetsEveryText(t *testing.T) {
 	url := startFilledServer(t, web.Config{Token: "s3cret"})
 
-	text, err := json.Marshal([]any{filled[api.Status](), filled[api.Event]()})
+	event := filled[api.Event]()
+	event.ForVisitors = "" // it only stands in for Text
+
+	text, err := json.Marshal([]any{filled[api.Status](), event})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -222,11 +229,12 @@ func statusWithoutToken(t *testing.T, status api.Status) (public api.Status, pag
 
 func TestRequestWithoutToken_StillTellsTroubleFromHealth(t *testing.T) {
 	failure := api.LastErrorOf(&kafkasync.Fault{What: "row ann is broken", Fix: "delete ann"})
+	pause := api.LastErrorOf(&kafkasync.Fault{Kind: faultkind.Paused, What: "paused by an operator", Fix: "resume it"})
 	got, page := statusWithoutToken(t, api.Status{
 		Pipelines: []api.Pipeline{
 			{Name: "well", State: "streaming"},
 			{Name: "broken", State: "stopped", LastError: failure},
-			{Name: "resting", State: "waiting", LastError: failure, PausedSince: new(time.Now())},
+			{Name: "resting", State: "waiting", LastError: pause, PausedSince: new(time.Now())},
 		},
 		Backfills: []api.Backfill{{ID: 1}, {ID: 2, Where: "name = 'ann'", LastError: failure}},
 		Gaps:      []api.Gap{{Kind: source.GapInitial, Cause: source.CauseInitialSnapshot}, {Cause: "ann"}},
@@ -278,5 +286,127 @@ func TestRequestWithoutToken_GetsSentencesOfListedConditionsOnly(t *testing.T) {
 	const want = "[configs-differ damage differs drift held-deletes invalid-config lag no-process paused rejected removed throttled]"
 	if got := fmt.Sprint(slices.Compact(withSentences)); got != want {
 		t.Errorf("got the sentences of %s, want those of %s", got, want)
+	}
+}
+
+func TestRequestWithoutToken_ReadsWhatIsWrong(t *testing.T) {
+	failure := func(kind kafkasync.FaultKind) api.LastError {
+		return api.LastErrorOf(&kafkasync.Fault{Kind: kind, What: "at 10.0.0.1", Fix: "see 10.0.0.1", Err: errors.New("from 10.0.0.1")})
+	}
+
+	got, page := statusWithoutToken(t, api.Status{
+		Cluster: api.Cluster{Nodes: []api.Node{{ID: "a", LastError: failure(faultkind.NodeSilent)}}},
+		Pipelines: []api.Pipeline{
+			{Name: "shop", State: "waiting", LastError: failure(faultkind.KafkaUnreachable)},
+			{Name: "billing", State: "stopped", LastError: failure("")},
+		},
+		Problems: []api.Problem{{ID: "node/a/error", Text: "Node a at 10.0.0.1"}},
+	})
+
+	for _, want := range []string{
+		"Node a does not respond", "Pipeline shop is waiting: Kafka is unreachable",
+		"Pipeline billing has stopped: an error has occurred",
+	} {
+		if !strings.Contains(page, want) {
+			t.Errorf("got the page %s, want %q", page, want)
+		}
+	}
+	if got.Problems[0].Text != "Node a does not respond" || got.Pipelines[0].Fault.What != "Kafka is unreachable" {
+		t.Errorf("got %+v and %+v, want the same headlines in the JSON", got.Problems, got.Pipelines[0].Fault)
+	}
+	if text, err := json.Marshal(got); err != nil || strings.Contains(string(text)+page, "10.0.0.1") {
+		t.Errorf("got %s, %v and the page %s, want no address", text, err, page)
+	}
+}
+
+func TestRequestWithoutToken_GetsSentencesOfListedFaultsOnly(t *testing.T) {
+	source, err := os.ReadFile("../../lib/faultkind/faultkind.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	var withSentences []string
+	for _, declared := range regexp.MustCompile(`FaultKind = "(.+?)"`).FindAllStringSubmatch(string(source), -1) {
+		kind := declared[1]
+		fault := filled[kafkasync.Fault]()
+		fault.Kind = kafkasync.FaultKind(kind)
+		fault.Verbatim = false
+
+		node := api.Node{ID: "a", LastError: api.LastErrorOf(&fault)}
+		public, page := statusWithoutToken(t, api.Status{Cluster: api.Cluster{Nodes: []api.Node{node}}})
+		text, err := json.Marshal(public)
+		if err != nil || public.Cluster.Nodes[0].Error == api.Hidden {
+			t.Errorf("%s: got %s and %v, want a headline", kind, text, err)
+		}
+
+		for _, match := range marker.FindAllStringSubmatch(string(text)+page, -1) {
+			if !slices.Contains([]string{"Fault.Cause", "Fault.Risk", "Fault.Fix"}, match[1]) {
+				t.Errorf("%s: got %s, want it hidden", kind, match[1])
+			}
+			withSentences = append(withSentences, kind)
+		}
+	}
+
+	slices.Sort(withSentences)
+	const want = "[dropped node-has-two-tokens node-not-joined node-refused node-restarts node-stuck partly-upgraded paused removed]"
+	if got := fmt.Sprint(slices.Compact(withSentences)); got != want {
+		t.Errorf("got the sentences of %s, want those of %s", got, want)
+	}
+}
+
+// troubledStatus returns a filled status that has each kind of condition of the cluster. With
+// failing, its errors and its longest lists hide some of those.
+func troubledStatus(failing bool) api.Status {
+	s := filled[api.Status]()
+	s.Conditions = nil
+
+	p := &s.Pipelines[0]
+	p.LagSeconds = 100
+	s.Consumers[0].IdleSeconds = 1000
+	s.Consumers[0].Stalled.Failing = failing
+	s.ExpiredConsumers[0].Rebuilding = false
+	s.Delays[0].Lost = 2
+	s.Delays[0].LateSeconds = 100
+	s.Backfills[0].Ended = nil
+	s.Gaps[0].Closing = false
+	s.Gaps[0].Fault = nil
+
+	if failing {
+		p.Uncaptured = append(p.Uncaptured, p.Uncaptured[0])
+		s.Backfills = append(s.Backfills, s.Backfills[0])
+		s.Backfills[1].ID = 2
+		s.Backfills[1].For = ""
+		return s
+	}
+
+	p.LastError = api.LastError{}
+	s.Delays[0].LastError = api.LastError{}
+	s.Backfills[0].Ended = new(time.Now())
+	s.Pipelines = append(s.Pipelines, api.Pipeline{Name: "a", State: "streaming"}, api.Pipeline{Name: "b", State: "starting", LagSeconds: 100})
+	return s
+}
+
+// The titles of conditions and some of their fixes are public, so they must be built from public
+// fields.
+func TestRequestWithoutToken_GetsOnlyListedTextsInConditions(t *testing.T) {
+	seen := map[condition.Kind]bool{}
+
+	for _, failing := range []bool{false, true} {
+		public, page := statusWithoutToken(t, troubledStatus(failing))
+		for _, c := range public.Conditions {
+			seen[c.Kind] = true
+		}
+
+		for _, match := range marker.FindAllStringSubmatch(fmt.Sprint(public.Conditions, public.Problems, page), -1) {
+			if !slices.Contains(strings.Fields(publicTexts), match[1]) {
+				t.Errorf("got %s, want it hidden", match[1])
+			}
+		}
+	}
+
+	for _, kind := range conditiontest.ClusterKinds(t, "../../..") {
+		if !seen[kind] {
+			t.Errorf("got no condition of the kind %s, want troubledStatus to cause one", kind)
+		}
 	}
 }

@@ -1,9 +1,11 @@
-// Package condition describes what is wrong with a store. A store has a Set of conditions, so that
-// no trouble hides another. The store's processes report theirs, package diagnosis adds those that
-// only the leader sees, and the status, the events and all commands read the result.
+// Package condition describes what is wrong with a store, a pipeline, a node, a delay or a
+// consumer. Each can have several conditions, so that no trouble hides another. A store's processes
+// report theirs, package diagnosis adds those that only the leader sees, and the status, the events
+// and all commands read the result.
 //
-// kinds.go lists the kinds, text.go keeps row data apart from kafkasync's own words, errors.go
-// turns an error into conditions, and summary.go derives a store's error and warnings.
+// kinds.go and kinds_cluster.go list the kinds, and errors.go turns an error into conditions.
+// text.go keeps row data apart from kafkasync's own words, and visitor.go says which of those need
+// no token. summary.go derives a store's error and warnings.
 package condition
 
 import (
@@ -15,7 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
-// Condition is one kind of trouble of a store. Its JSON is a public contract.
+// Condition is one kind of trouble. Its JSON is a public contract.
 type Condition struct {
 	Kind Kind `json:"kind"`
 	// Subject tells several conditions of one kind apart, and may be "". It is part of the ID, so
@@ -33,7 +35,7 @@ type Condition struct {
 	Since time.Time `json:"since,omitzero"`
 }
 
-// Effect is what a condition does to a store.
+// Effect is what a condition does to a store, and likewise to the work of another part.
 type Effect string
 
 // The effects.
@@ -111,13 +113,4 @@ func (s Set) First(matches func(*Condition) bool) *Condition {
 // OfKind returns the first condition of a kind, or nil.
 func (s Set) OfKind(kind Kind) *Condition {
 	return s.First(func(c *Condition) bool { return c.Kind == kind })
-}
-
-// WithoutRowData returns a copy of the set that an event may keep.
-func (s Set) WithoutRowData() Set {
-	public := slices.Clone(s)
-	for i := range public {
-		public[i].Text = public[i].WithoutRowData()
-	}
-	return public
 }

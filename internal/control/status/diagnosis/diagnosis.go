@@ -1,5 +1,6 @@
-// Package diagnosis lists the conditions of a store. It joins those that the store's processes
-// report with those that only the leader can see. It has no state, and contacts nothing.
+// Package diagnosis lists the conditions of the cluster's parts. For a store, Conditions joins those
+// that its processes report with those that only the leader can see. OfCluster finds those of the
+// other parts, in the files cluster*.go. The package has no state, and contacts nothing.
 package diagnosis
 
 import (

@@ -194,7 +194,7 @@ func TestConditions_KeepRowDataApart(t *testing.T) {
 		f := reindexing()
 		cause(f, f.Record.Live)
 
-		got := Conditions(f).WithoutRowData().OfKind(kind).Fault()
+		got := new(Conditions(f).OfKind(kind).WithoutRowData()).Fault()
 		if got.What == "" || strings.Contains(got.Error(), rowData) {
 			t.Errorf("%s: got %q, want a text without row data", kind, got)
 		}

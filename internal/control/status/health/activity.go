@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
@@ -145,7 +146,7 @@ func consumerProgress(c *api.Consumer) string {
 		return "is not running"
 	case c.Lag == 0:
 		return "is caught up"
-	case c.IdleSeconds >= maxIdle:
+	case c.IdleSeconds >= diagnosis.MaxIdle:
 		return "has made no progress for " + human.Seconds(c.IdleSeconds) + " in at least one partition"
 	case c.CatchUpSeconds != nil && *c.CatchUpSeconds >= catchUpLag:
 		return "is catching up, about " + human.Seconds(*c.CatchUpSeconds) + " left"

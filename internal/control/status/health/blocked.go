@@ -82,9 +82,11 @@ func (p *Problem) waitsFor(pipeline *api.Pipeline) bool {
 func blamePipelines(all []Problem, s *api.Status) {
 	for i := range s.Pipelines {
 		pipeline := &s.Pipelines[i]
-		id := Problem{}.as("pipeline", pipeline.Name, aspectOfState(pipeline.Shown())).IDs[0]
+		stalls := func(id string) bool {
+			return id == "pipeline/"+pipeline.Name+"/"+aspectError || id == "pipeline/"+pipeline.Name+"/"+aspectPaused
+		}
 
-		at := slices.IndexFunc(all, func(p Problem) bool { return slices.Contains(p.IDs, id) })
+		at := slices.IndexFunc(all, func(p Problem) bool { return slices.ContainsFunc(p.IDs, stalls) })
 		if at < 0 {
 			continue
 		}

@@ -80,7 +80,7 @@ func TestEvaluate_ReportsStoresWithTheirPausedPipeline(t *testing.T) {
 		Name:        "shop",
 		State:       "waiting",
 		PausedSince: &time.Time{},
-		LastError:   lastError("paused by an operator", "", "resume it"),
+		LastError:   pause("paused by an operator"),
 	}
 	s := api.Status{
 		Pipelines: []api.Pipeline{shop},

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 )
 
@@ -33,7 +34,7 @@ func TestEvaluate_NamesTopicAndFixOfConsumersLoss(t *testing.T) {
 			}},
 		}
 
-		got := health.Evaluate(s, time.Now()).Problems
+		got := health.Evaluate(diagnosistest.Status(*s), time.Now()).Problems
 		if !hasProblem(got, c.what, c.fix) {
 			t.Errorf("%s: got %+v, want %q with the fix %q", c.cause, got, c.what, c.fix)
 		}
@@ -58,7 +59,7 @@ func TestEvaluate_ReportsIncompleteListingOnceItLasts(t *testing.T) {
 	}
 
 	for after, want := range map[time.Duration]bool{time.Minute: false, time.Hour: true} {
-		problems := health.Evaluate(s, since.Add(after)).Problems
+		problems := health.Evaluate(diagnosistest.StatusAt(*s, since.Add(after)), since.Add(after)).Problems
 		if got := hasProblem(problems, "have not all been checked", "brokers"); got != want {
 			t.Errorf("after %s: got the problems %+v, want one: %t", after, problems, want)
 		}
@@ -68,7 +69,7 @@ func TestEvaluate_ReportsIncompleteListingOnceItLasts(t *testing.T) {
 func TestEvaluate_ReportsGroupThatACLHides(t *testing.T) {
 	s := &api.Status{UncheckedConsumers: &api.UncheckedConsumers{Denied: []string{"indexer"}}}
 
-	got := health.Evaluate(s, time.Now()).Problems
+	got := health.Evaluate(diagnosistest.Status(*s), time.Now()).Problems
 	if !hasProblem(got, "describe the consumer group indexer", "consumer forget indexer") {
 		t.Errorf("got %+v, want the group with a fix", got)
 	}

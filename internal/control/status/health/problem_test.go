@@ -138,10 +138,10 @@ func TestHealth_MergesPipelineAndTableErrorsAboutTheSameMissingColumn(t *testing
 func TestStoreProblems_OmitTableThatOnlyItsRuleMisses(t *testing.T) {
 	fault := &kafkasync.Fault{What: "no change is published"}
 	for why, want := range map[error]int{fault: 1, source.RulesOnlyError{Err: fault}: 0} {
-		got := health.StoreProblems(&api.Status{
+		got := health.StoreProblems(diagnosistest.Status(api.Status{
 			Pipelines: []api.Pipeline{{Name: "shop", Uncaptured: []api.UncapturedTable{api.NewUncapturedTable("t", why)}}},
 			Stores:    []api.Store{{Name: "docs", Pipeline: "shop", Table: "t"}},
-		})
+		}))
 		if len(got) != want {
 			t.Errorf("%T: got %+v, want %d problems", why, got, want)
 		}

@@ -50,7 +50,7 @@ func SummarizeGaps(all []api.Gap) (sums []GapSum) {
 
 	for _, gaps := range slicesx.GroupBy(all, kindOf) {
 		sum, _ := kindOf(gaps[0])
-		sum.Tables = human.ListUpTo(distinctTables(gaps), 3)
+		sum.Tables = human.ListUpTo(api.DistinctTables(gaps), 3)
 		sums = append(sums, sum)
 	}
 	return sums
@@ -65,17 +65,5 @@ func tablesLongAwaitingTurn(all []api.Gap, now time.Time) []string {
 			overdue = append(overdue, &all[i])
 		}
 	}
-	return distinctTables(overdue)
-}
-
-// distinctTables lists each table once, although a table may have several gaps.
-func distinctTables(gaps []*api.Gap) (tables []string) {
-	listed := map[string]bool{}
-	for _, g := range gaps {
-		if !listed[g.Table] {
-			listed[g.Table] = true
-			tables = append(tables, api.TableLabel(g.Table, g.Count))
-		}
-	}
-	return tables
+	return api.DistinctTables(overdue)
 }

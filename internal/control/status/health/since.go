@@ -62,12 +62,6 @@ func HiddenBy(id string) []string {
 	return []string{subject + aspectError, subject + aspectPaused}
 }
 
-// as returns the problem with one more ID. The IDs are stored, so their parts must not be renamed.
-func (p Problem) as(kind, name, aspect string) Problem {
-	p.IDs = append(slices.Clip(p.IDs), kind+"/"+name+"/"+aspect)
-	return p
-}
-
 const aspectError, aspectPaused = "error", "paused"
 
 // aspectOfState tells a pause from an error, so that an outage after a pause has its own start.

@@ -4,13 +4,20 @@ import (
 	"cmp"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 // StoreProblems returns what 'store list' shows: the problems of the stores, merged by cause, and
 // those of the tables that they read.
 func StoreProblems(s *api.Status) []Problem {
-	all := append(allStoreProblems(s), uncapturedTablesOfStores(s)...)
+	all := allStoreProblems(s)
+	for i := range s.Conditions {
+		if c := &s.Conditions[i]; len(c.Stores) > 0 {
+			all = append(all, problemOfPart(s, c))
+		}
+	}
+
 	AddSince(all, s)
 	return mergeByCause(all)
 }
@@ -22,8 +29,10 @@ func allStoreProblems(s *api.Status) (found []Problem) {
 
 	found = moveToFront(found, func(p Problem) bool { return p.Urgent })
 	if many := api.TooManyStoresWarning(len(s.Stores)); many != nil {
-		p := Problem{What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix}
-		found = append(found, p.as("cluster", "all", "many-stores"))
+		found = append(found, Problem{
+			What: "The cluster has too many stores", Detail: many.What, Risk: many.Risk, Fix: many.Fix,
+			IDs: []string{"cluster/all/many-stores"},
+		})
 	}
 	return found
 }
@@ -45,19 +54,22 @@ func SingleStoreProblems(s *api.Store) (found []Problem) {
 // ProblemOf returns a store's condition as it is shown.
 func ProblemOf(s *api.Store, c *condition.Condition) Problem {
 	if s.Name == "" {
-		return problemFromText(&c.Text, "the stores", "No store is running: ").as("cluster", "all", "stores")
+		p := problemFromText(&c.Text, "the stores")
+		p.What = "No store is running: " + p.What
+		p.IDs = []string{"cluster/all/stores"}
+		return p
 	}
 
 	who, about := "store "+s.Name, "Store "+s.Name
-	p := problemFromText(&c.Text, who, about+": ")
+	p := problemFromText(&c.Text, who)
+	p.What = c.HeadlineOf(about)
 
 	if c.Stops() {
 		p.What = about + " is waiting: " + c.Headline()
-		p.Fix = cmp.Or(p.Fix, fixWait)
+		p.Fix = cmp.Or(p.Fix, diagnosis.FixWait)
 		p.Listed = StoreID(s.Name, aspectOfState(s.Shown()))
 		p = p.blocking(s)
 	} else if c.IsAboutItself() {
-		p.What = c.HeadlineOf(about)
 		p.cause = sharedCause(s, c)
 	}
 

@@ -123,7 +123,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 			"a paused pipeline", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.State = "waiting"
 				p.PausedSince = &now
-				p.LastError = lastError("paused by an operator since today", "", "resume it")
+				p.LastError = pause("paused by an operator since today")
 			})}, "Pipeline shop has been paused by an operator since today | resume it", 1, false,
 		},
 		{
@@ -287,7 +287,7 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := health.Evaluate(diagnosistest.Status(tt.status), now)
+			got := health.Evaluate(diagnosistest.StatusAt(tt.status, now), now)
 			text, grave := got.Text, false
 			if len(got.Problems) > 0 {
 				text = strings.TrimSuffix(text+": "+got.Problems[0].Detail, ": ")
@@ -338,10 +338,10 @@ func TestEvaluate_HeadsFailedFirstStartWithItsCause(t *testing.T) {
 	store := api.Store{Name: "items", Pipeline: "shop"}
 	store.SetConditions(condition.Of("", &kafkasync.Fault{What: "the login has failed", Fix: "correct the URL"}))
 
-	v := health.Evaluate(&api.Status{
+	v := health.Evaluate(diagnosistest.Status(api.Status{
 		Pipelines: []api.Pipeline{{Name: "shop", State: "starting", LagSeconds: 90}},
 		Stores:    []api.Store{store},
-	}, time.Now())
+	}), time.Now())
 
 	if len(v.Problems) != 2 || v.Text != "Store items is waiting: the login has failed" ||
 		v.Problems[1].What != "Pipeline shop has not started yet" {
@@ -351,4 +351,8 @@ func TestEvaluate_HeadsFailedFirstStartWithItsCause(t *testing.T) {
 
 func silentNode() api.LastError {
 	return api.LastErrorOf(&kafkasync.Fault{Kind: faultkind.NodeSilent, What: "it does not respond", Fix: "start it"})
+}
+
+func pause(what string) api.LastError {
+	return api.LastErrorOf(&kafkasync.Fault{Kind: faultkind.Paused, What: what, Fix: "resume it"})
 }

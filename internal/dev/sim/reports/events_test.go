@@ -126,8 +126,8 @@ func TestEvents_UnwatchedProblemKeepsItsStartAcrossLeadersAndRestarts(t *testing
 			t.Errorf("got %+v, want the store's error at %s, without the document's id", e, since)
 		}
 		got := getWithoutToken(s.Cluster, "a", "/api/events")
-		if strings.Contains(got, secret) || !strings.Contains(got, "Store search: "+api.Hidden) {
-			t.Errorf("without a token: got %s, want the store's event without its text", got)
+		if strings.Contains(got, secret) || !strings.Contains(got, "Store search is waiting: an error has occurred") {
+			t.Errorf("without a token: got %s, want the store's event with a constant headline", got)
 		}
 	})
 }

@@ -14,19 +14,30 @@ import (
 // Unknown is a kind that kinds.go does not list.
 const Unknown condition.Kind = "unknown"
 
-// Kinds returns all kinds, by the names of their constants. It reads them from their source file,
-// so that a new one is tested at once. root is the path to the module's root.
+// Kinds returns all kinds of a store, by the names of their constants. It reads them from their
+// source file, so that a new one is tested at once. root is the path to the module's root.
 func Kinds(t *testing.T, root string) map[string]condition.Kind {
+	t.Helper()
+	return readKinds(t, root+"/internal/store/condition/kinds.go")
+}
+
+// ClusterKinds is like Kinds, for those that only the other parts of the cluster have.
+func ClusterKinds(t *testing.T, root string) map[string]condition.Kind {
+	t.Helper()
+	return readKinds(t, root+"/internal/store/condition/kinds_cluster.go")
+}
+
+func readKinds(t *testing.T, file string) map[string]condition.Kind {
 	t.Helper()
 
 	kinds := map[string]condition.Kind{}
-	text, err := os.ReadFile(root + "/internal/store/condition/kinds.go")
+	text, err := os.ReadFile(file)
 	for _, m := range regexp.MustCompile(`(\w+) +Kind = "(.+?)"`).FindAllStringSubmatch(string(text), -1) {
 		kinds[m[1]] = condition.Kind(m[2])
 	}
 
-	if kinds["Paused"] != condition.Paused {
-		t.Fatalf("got %q and %v, want the kinds", kinds, err)
+	if len(kinds) == 0 {
+		t.Fatalf("got no kinds from %s and %v, want some", file, err)
 	}
 	return kinds
 }

@@ -1,4 +1,4 @@
-// Package diagnosistest completes stores that a test has written by hand, as the leader would.
+// Package diagnosistest completes statuses that a test has written by hand, as the leader would.
 package diagnosistest
 
 import (
@@ -38,8 +38,11 @@ func diagnose(s api.Store, pipeline *api.Pipeline) *api.Store {
 	return &s
 }
 
-// Status is like Store for all stores of a status, and also considers their pipelines.
-func Status(s api.Status) *api.Status {
+// Status returns a status with the conditions of all its parts.
+func Status(s api.Status) *api.Status { return StatusAt(s, time.Now()) }
+
+// StatusAt is like Status, at a given time.
+func StatusAt(s api.Status, now time.Time) *api.Status {
 	s.Stores = slices.Clone(s.Stores)
 	for i := range s.Stores {
 		var pipeline *api.Pipeline
@@ -47,6 +50,10 @@ func Status(s api.Status) *api.Status {
 			pipeline = &s.Pipelines[at]
 		}
 		s.Stores[i] = *diagnose(s.Stores[i], pipeline)
+	}
+
+	if s.Conditions == nil {
+		s.Conditions = diagnosis.OfCluster(&s, now)
 	}
 	return &s
 }

@@ -1,18 +1,16 @@
-package health
+package api
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
 	"time"
-
-	"github.com/kafkasync/kafkasync/internal/control/api"
 )
 
 // DelaySum aggregates the status of all topics whose messages are re-sent after the same delay.
 type DelaySum struct {
 	DelayMS     int64
-	Topics      []api.Delay
+	Topics      []Delay
 	Waiting     int64 // upper bound; -1 if unknown for any topic
 	NextDue     *time.Time
 	LateSeconds float64 // the maximum over the topics
@@ -23,14 +21,14 @@ type DelaySum struct {
 // DelayError is an error in re-sending messages after a delay, with the affected topics. One
 // delayer serves all topics with the same delay, so most errors affect all of them.
 type DelayError struct {
-	api.LastError
+	LastError
 	Topics []string
 }
 
 // SummarizeDelayMessagesByDelay groups the topics by delay, shortest delay first.
-func SummarizeDelayMessagesByDelay(all []api.Delay) (sums []DelaySum) {
+func SummarizeDelayMessagesByDelay(all []Delay) (sums []DelaySum) {
 	all = slices.Clone(all)
-	slices.SortStableFunc(all, func(a, b api.Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
+	slices.SortStableFunc(all, func(a, b Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
 
 	for _, d := range all {
 		d.Lost -= d.Acknowledged // show only unacknowledged losses
@@ -46,7 +44,7 @@ func SummarizeDelayMessagesByDelay(all []api.Delay) (sums []DelaySum) {
 	return sums
 }
 
-func (sum *DelaySum) add(d *api.Delay) {
+func (sum *DelaySum) add(d *Delay) {
 	sum.Lost += d.Lost
 	sum.LateSeconds = max(sum.LateSeconds, d.LateSeconds)
 	if d.Waiting < 0 || sum.Waiting < 0 {
@@ -69,8 +67,8 @@ func (sum *DelaySum) add(d *api.Delay) {
 	sum.Errors[at].Topics = append(sum.Errors[at].Topics, d.Topic)
 }
 
-// topicsWithLosses returns the topics that have lost messages.
-func (sum *DelaySum) topicsWithLosses() (topics []string) {
+// TopicsWithLosses returns the topics that have lost messages.
+func (sum *DelaySum) TopicsWithLosses() (topics []string) {
 	for i := range sum.Topics {
 		if sum.Topics[i].Lost > 0 {
 			topics = append(topics, sum.Topics[i].Topic)
@@ -87,14 +85,14 @@ const maxListedTopics = 20
 // maxListedTopics, it picks the worst, and appends one entry that sums up the rest. Topics are
 // ranked by lost messages, then by how overdue they are, then by pending messages. The picked
 // topics keep their original order, so that rows do not move when a display refreshes.
-func (sum *DelaySum) Worst() []api.Delay {
+func (sum *DelaySum) Worst() []Delay {
 	more := len(sum.Topics) - maxListedTopics
 	if more <= 0 {
 		return sum.Topics
 	}
 
 	worst := slices.Clone(sum.Topics)
-	slices.SortStableFunc(worst, func(a, b api.Delay) int {
+	slices.SortStableFunc(worst, func(a, b Delay) int {
 		return cmp.Or(cmp.Compare(b.Lost, a.Lost), cmp.Compare(b.LateSeconds, a.LateSeconds), cmp.Compare(b.Waiting, a.Waiting))
 	})
 	kept := make(map[string]bool, maxListedTopics)
@@ -102,7 +100,7 @@ func (sum *DelaySum) Worst() []api.Delay {
 		kept[d.Topic] = true
 	}
 
-	shown := make([]api.Delay, 0, maxListedTopics+1)
+	shown := make([]Delay, 0, maxListedTopics+1)
 	var rest DelaySum
 	for _, d := range sum.Topics {
 		if kept[d.Topic] {
@@ -111,7 +109,7 @@ func (sum *DelaySum) Worst() []api.Delay {
 			rest.add(&d)
 		}
 	}
-	return append(shown, api.Delay{
+	return append(shown, Delay{
 		Topic:       fmt.Sprintf("and %d more", more),
 		DelayMS:     sum.DelayMS,
 		Waiting:     rest.Waiting,
