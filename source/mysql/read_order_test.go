@@ -2,12 +2,14 @@ package mysql_test
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
@@ -104,6 +106,58 @@ func TestReader_ReadsEveryKeyTypeInOrder(t *testing.T) {
 	})
 }
 
+// The server would scan such a table for each page. That is tolerated only while the table is small.
+func TestReader_WaitsForIndexThatCanSeek(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	const (
+		rows       = 10_100
+		hundredSQL = "WITH RECURSIVE r AS (SELECT 0 n UNION ALL SELECT n + 1 FROM r WHERE n < 99)"
+	)
+
+	onSharedServers(t, func(t *testing.T, server *devstack.MySQL) {
+		for name, definition := range map[string]string{
+			"hashed":      "(a int, n int, PRIMARY KEY (n)) ENGINE = MEMORY",
+			"leading_set": "(a set('x', 'y'), n int, PRIMARY KEY (a, n))",
+			"hashed_set":  "(a set('x', 'y'), n int, PRIMARY KEY (a, n)) ENGINE = MEMORY",
+		} {
+			db := newDatabase(t, server, "CREATE TABLE "+name+" "+definition,
+				fmt.Sprintf("INSERT INTO %s %s SELECT 1 + n MOD 3, n FROM r", name, hundredSQL))
+			wanted := columns{name: {"n"}}
+
+			if got := db.readRows(t, db.openReader(t, wanted), source.Page{Table: name}); len(got) != 100 {
+				t.Errorf("%s: got %d rows of the small table, want 100", name, len(got))
+			}
+
+			db.run(t, fmt.Sprintf("INSERT INTO %s %s SELECT 1 + r.n MOD 3, 100 + 100 * r.n + s.n FROM r, r s", name, hundredSQL))
+			page := source.Page{Table: db.prefix() + name, Limit: 500}
+			_, err := db.openReader(t, wanted).Next(t.Context(), page, new(source.Batch))
+
+			fault, ok := errors.AsType[*kafkasync.Fault](err)
+			if !ok || fault.Class != kafkasync.Wait || !strings.Contains(fault.What, "each page would scan all rows") {
+				t.Fatalf("%s: got %v, want a fault that asks for an index", name, err)
+			}
+
+			db.run(t, sqlOfFix(fault.Fix))
+			reader := db.openReader(t, wanted)
+			read := 0
+			for full := true; full; {
+				progress, err := reader.Next(t.Context(), page, new(source.Batch))
+				if err != nil {
+					t.Fatalf("after %s: %v", fault.Fix, err)
+				}
+
+				read += progress.Read
+				page.After = progress.Last
+				full = progress.Read == page.Limit
+			}
+
+			if examined := examinedRows(t, reader); read != rows || examined < rows || examined > 2*rows {
+				t.Errorf("after %s: got %d rows for %d examined ones, want %d, each found once or twice in an index", fault.Fix, read, examined, rows)
+			}
+		}
+	})
+}
+
 // readRowByRow reads the last column of a table, one row per page. After the first row, a second
 // reader takes over, as after a failover. inspected is the number of rows that the server examined
 // for the second reader.
@@ -138,6 +192,12 @@ func (db *database) readRowByRow(t *testing.T, table string) (rows []string, ins
 		}
 	}
 
+	return rows, examinedRows(t, reader)
+}
+
+// examinedRows returns how many rows the server has taken from indexes for a reader.
+func examinedRows(t *testing.T, reader source.Reader) (examined int) {
+	t.Helper()
 	counts, err := mysql.QueryOnReader(t.Context(), reader,
 		"SHOW SESSION STATUS WHERE Variable_name IN ('Handler_read_first', 'Handler_read_key', 'Handler_read_next', 'Handler_read_prev')")
 	if err != nil {
@@ -149,9 +209,9 @@ func (db *database) readRowByRow(t *testing.T, table string) (rows []string, ins
 		if err != nil {
 			t.Fatal(err)
 		}
-		inspected += n
+		examined += n
 	}
-	return rows, inspected
+	return examined
 }
 
 func (db *database) query(t *testing.T, sql string) [][]string {

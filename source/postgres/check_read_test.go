@@ -56,7 +56,10 @@ func TestCheck_SuggestedFixesResolveBackfillProblems(t *testing.T) {
 		names   = "INSERT INTO items VALUES ('adam'), ('Bob'), ('carl'); "
 		tags    = "CREATE TABLE tags (id int); INSERT INTO tags VALUES (1), (2), (3); "
 		tagged  = "id IN (SELECT id FROM tags)"
-		parted  = `CREATE TABLE items (id int NOT NULL, day int, name text) PARTITION BY LIST (day);
+		parent  = "CREATE TABLE items (id int PRIMARY KEY, name text); "
+		large   = `WITH (autovacuum_enabled = off); INSERT INTO items SELECT n, repeat('x', 1000) FROM generate_series(1, 2000) n;
+			DELETE FROM items WHERE id::int > 3; `
+		parted = `CREATE TABLE items (id int NOT NULL, day int, name text) PARTITION BY LIST (day);
 			CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (id)) FOR VALUES IN (1);
 			CREATE TABLE items_2 PARTITION OF items FOR VALUES IN (2);
 			INSERT INTO items VALUES (1, 1), (2, 2), (3, 1); `
@@ -115,11 +118,28 @@ func TestCheck_SuggestedFixesResolveBackfillProblems(t *testing.T) {
 			"public.items", "", "P33", "NOT NULL",
 		},
 		{"a partition without an index", parted + granted, "public.items", "", "P33", "cannot be read"},
+		{
+			"a large table whose index has another order",
+			"CREATE TABLE items (id text NOT NULL, name text) " + large + "CREATE UNIQUE INDEX ON items (id text_pattern_ops); " + granted,
+			"public.items", "", "P33", "no index of public.items is in the default order of (id)",
+		},
+		{
+			"a large child without an index",
+			parent + "CREATE TABLE child () INHERITS (items) " + strings.ReplaceAll(large, "items", "child") + granted,
+			"public.items", "", "P33", "no index of public.child is in the default order of (id)",
+		},
+		{
+			"no SELECT on the sibling of a skipped child",
+			parent + "CREATE TABLE child () INHERITS (items); INSERT INTO child VALUES (1), (2), (3); " +
+				"CREATE TABLE skipped () INHERITS (items); INSERT INTO skipped VALUES (0); " + granted,
+			"public.items", "", "P32", "is not allowed to read public.child",
+		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := newCheckFixture(t, sharedDatabase(t))
 			p.runSQL(t, fmt.Sprintf(c.cause+"\n--%[1]s", p.role))
 			p.rules = rules{payload: map[string][]string{c.table: {"name"}}, key: map[string][]string{c.table: {"id"}}}
+			p.rules.families = map[string]*source.Family{}
 			if c.where != "" {
 				p.rules.conditions = []string{c.where}
 			}

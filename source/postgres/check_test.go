@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
@@ -45,7 +46,31 @@ type rules struct {
 
 	compared   []string // columns that the touches of every table name under changed
 	conditions []string // by which every table is touched
+
+	// families, unless it is nil, lets the rules follow all children but public.skipped.
+	families map[string]*source.Family
 }
+
+func (r rules) SelectFamilies(all []source.Family) []source.Family {
+	if r.families == nil {
+		return nil
+	}
+
+	for _, family := range all {
+		for i := range family.Children {
+			family.Children[i].Excluded = family.Children[i].Name == "public.skipped"
+		}
+	}
+	return all
+}
+
+func (r rules) SetFamilies(selected []source.Family) {
+	for _, family := range selected {
+		r.families[family.Parent] = &family
+	}
+}
+
+func (r rules) FamilyOf(parent string) *source.Family { return r.families[parent] }
 
 func (r rules) ColumnsNeedingOldValue(string) []string { return r.compared }
 

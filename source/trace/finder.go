@@ -323,10 +323,10 @@ func WalkPage(syntax sqltree.Syntax, w source.Walk, changedRowsSQL string) (sour
 		return source.Page{}, &LookupError{Err: err}
 	}
 
-	schema, name := source.SplitName(w.Table)
+	_, name := source.SplitName(w.Table) // the page may read a subquery of that name
 	var sameKey []string
 	for i, column := range w.Key {
-		own := syntax.Quote(schema) + "." + syntax.Quote(name) + "." + syntax.Quote(column)
+		own := syntax.Quote(name) + "." + syntax.Quote(column)
 		sameKey = append(sameKey, "kafkasync_keys."+numberedName("k", i)+" = "+own)
 	}
 

@@ -43,6 +43,8 @@ type readPlan struct {
 	selectList          []string // the published columns, then those selected only for ordering
 	types               []string // DATA_TYPE of each selected column
 	order               sortKey
+	// ifLarge is set if the index cannot seek to the start of a page. See requireCheapPages.
+	ifLarge error
 
 	fields [][]byte               // the result's raw column definitions
 	result *rows.SelectRowDecoder // decodes the result's rows
@@ -75,6 +77,7 @@ func (r *Reader) cachedPlan(ctx context.Context, table string) (*readPlan, error
 		// Keep the old plan, because callers identify the table by the pointer old.table.
 		old.created = p.created
 		old.total = p.total
+		old.ifLarge = p.ifLarge
 		old.nameWithForceIndex = p.nameWithForceIndex
 		old.nameForFilteredRead = p.nameForFilteredRead
 		return old, nil
@@ -106,6 +109,10 @@ func (r *Reader) buildReadPlan(table string, t *catalog.Table) (*readPlan, error
 		name:                name,
 		nameWithForceIndex:  name + " FORCE INDEX (" + server.QuoteName(index.Name) + ")",
 		nameForFilteredRead: name + " IGNORE INDEX FOR ORDER BY (" + server.QuoteName(index.Name) + ")",
+	}
+
+	if !canSeek(t, index) {
+		p.ifLarge = cannotSeekFault(t, index)
 	}
 
 	for _, name := range wanted {
@@ -157,24 +164,6 @@ func (p *readPlan) addKeyColumn(part catalog.IndexPart, c *catalog.Column) {
 	}
 
 	p.order = append(p.order, k)
-}
-
-// chooseScanIndex returns the index to read by: the primary key, otherwise the index on the message
-// key's columns, otherwise any usable index.
-func chooseScanIndex(t *catalog.Table, key []string) (best *catalog.Index) {
-	outsideKey := func(p catalog.IndexPart) bool { return !slices.Contains(key, p.Column) }
-
-	for _, index := range t.Indexes {
-		switch {
-		case !index.Usable:
-		case index.IsPrimary(), len(index.Parts) == len(key) && !slices.ContainsFunc(index.Parts, outsideKey):
-			return &index
-		case best == nil:
-			best = &index
-		}
-	}
-
-	return best
 }
 
 // emptyPageSQL returns a statement with the columns and the index of a page, but no rows.

@@ -3,7 +3,6 @@
 package backfill
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +12,6 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -172,6 +170,9 @@ func (r *Reader) readPage(ctx context.Context, p *readPlan, page source.Page, b 
 		return progress, invalidConditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
 	}
 
+	if err := r.requireCheapPages(ctx, p, page); err != nil {
+		return progress, err
+	}
 	if err := r.setSchemaAndTimeZone(ctx, p, page); err != nil {
 		return progress, r.classifyPageReadError(ctx, p, page, err)
 	}
@@ -286,41 +287,6 @@ func (r *Reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 	return server.Classify(serverErr, "reading rows of "+page.Table)
 }
 
-// noUsableIndexFault returns the fault for a table that has no index for reading its rows in order.
-// The fault suggests a unique index on key, the columns of the table's message key. If no index can
-// hold those columns, it suggests an auto-increment column instead.
-func noUsableIndexFault(t *catalog.Table, key []string) error {
-	numbers := "ADD COLUMN " + server.QuoteName(t.UnusedColumnName()) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
-
-	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", t.QuotedName, numbers)
-	if canIndex(t, key) {
-		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); %s", t.QuotedName, strings.Join(server.QuoteNames(key), ", "),
-			quote.SQLComment("if these columns are NOT NULL and unique together; otherwise "+numbers+", which rewrites the table"))
-	}
-
-	return faults.NewRetryableFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
-		"columns (prefix indexes do not count)", t.FullName), fix)
-}
-
-// canIndex reports whether an index can hold all values of some columns in full.
-func canIndex(t *catalog.Table, columns []string) bool {
-	const (
-		maxKeyBytes = 3072 // InnoDB's limit for an index key
-		otherBytes  = 32   // an upper bound for the size of a column that is not a string
-	)
-
-	size := 0
-	for _, name := range columns {
-		c := t.Column(name)
-		if c == nil || c.IsBlob() {
-			return false
-		}
-		size += cmp.Or(c.Bytes, otherBytes)
-	}
-
-	return size > 0 && size <= maxKeyBytes
-}
-
 // PlanTables implements source.Reader.
 func (r *Reader) PlanTables(ctx context.Context, tables []string) {
 	ctx, cancel := context.WithTimeout(ctx, planTimeout)
@@ -358,7 +324,9 @@ func (r *Reader) FindReadableTables(ctx context.Context, tables []string) map[st
 	pages := map[string][]string{}
 	readable := map[string]bool{}
 	for table, p := range r.planTables(ctx, tables) {
-		pages[table] = []string{p.emptyPageSQL()}
+		if p.ifLarge == nil { // or only Next can tell
+			pages[table] = []string{p.emptyPageSQL()}
+		}
 	}
 
 	r.Session.Prefetch(ctx, tables, func(table string) []string { return pages[table] })

@@ -25,6 +25,7 @@ type Index struct {
 	// That column is not needed, because history rows are not read.
 	Parts  []IndexPart
 	Usable bool // visible to the optimizer, and on whole NOT NULL columns
+	Hashed bool // finds equal values, but has no order
 
 	virtual bool // includes a VIRTUAL generated column
 }
@@ -82,7 +83,7 @@ func indexesSQL(where, invisible, engine string) string {
 // addIndexColumn needs t.Columns.
 func (t *Table) addIndexColumn(row indexRow) {
 	if len(t.Indexes) == 0 || t.Indexes[len(t.Indexes)-1].Name != row.Index {
-		t.Indexes = append(t.Indexes, Index{Name: row.Index, Usable: true})
+		t.Indexes = append(t.Indexes, Index{Name: row.Index, Usable: true, Hashed: row.Type == "HASH"})
 	}
 	index := &t.Indexes[len(t.Indexes)-1]
 
@@ -97,7 +98,7 @@ func (t *Table) addIndexColumn(row indexRow) {
 	index.Parts = append(index.Parts, part)
 
 	// MariaDB indexes a hash of values that are too long for a B-tree.
-	hashed := row.Type == "HASH" && cmp.Or(t.Engine, row.Engine) != "MEMORY"
+	hashed := index.Hashed && cmp.Or(t.Engine, row.Engine) != "MEMORY"
 	if column == nil || column.Nullable || part.Prefix || hashed || row.Invisible {
 		index.Usable = false
 	} else if strings.Contains(column.Extra, "VIRTUAL GENERATED") {

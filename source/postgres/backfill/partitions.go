@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -32,7 +33,6 @@ type partition struct {
 	Name       string // quoted
 	IsAttached bool
 	IsReadable bool // by its own name
-	HasKey     bool
 }
 
 // partitionsSQL describes the relations $2 that exist. $1 is their table, and $3 its children.
@@ -40,14 +40,14 @@ type partition struct {
 // follows it stays that partition's.
 const partitionsSQL = `SELECT coalesce(pg_get_partition_constraintdef(c.oid), CASE WHEN c.oid = ANY($3::oid[]) THEN 'tableoid = ' || c.oid END, 'true'),
 		c.oid::regclass::text, coalesce(pg_partition_root(c.oid), c.oid) = $1::oid OR (c.oid = ANY($3::oid[])) IS TRUE,
-		has_schema_privilege(c.relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid),
-		EXISTS (SELECT FROM pg_index i WHERE i.indrelid = c.oid AND i.indisprimary)
+		has_schema_privilege(c.relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'SELECT') AND NOT row_security_active(c.oid)
 	FROM pg_class c WHERE c.oid = ANY($2::oid[]) AND c.relkind = 'r'`
 
 // partitionPage reads one page of a table's partitions, inside a transaction.
 type partitionPage struct {
 	conn   *pgx.Conn
 	plan   *pagePlan
+	whole  rowSet   // the table
 	key    []string // the quoted columns of the message key
 	page   source.Page
 	batch  *source.Batch
@@ -56,10 +56,11 @@ type partitionPage struct {
 	progress source.Progress
 }
 
-func (r *Reader) readPartitionPage(ctx context.Context, plan *pagePlan, page source.Page, b *source.Batch) (source.Progress, error) {
+func (r *Reader) readPartitionPage(ctx context.Context, plan *pagePlan, whole rowSet, page source.Page, b *source.Batch) (source.Progress, error) {
 	p := partitionPage{
 		conn:     r.conn,
 		plan:     plan,
+		whole:    whole,
 		key:      slicesx.Map(r.selector.Key(page.Table, plan.table.PrimaryKey), server.QuoteName),
 		page:     page,
 		batch:    b,
@@ -116,10 +117,11 @@ func (p *partitionPage) readArrived(ctx context.Context) error {
 		p.endPart()
 		return nil
 	case found[0].IsReadable:
-		return p.fetch(ctx, rowSet{from: "ONLY " + found[0].Name}, "")
+		return p.fetch(ctx, rowSet{from: "ONLY " + found[0].Name, mayTie: p.whole.mayTie}, "")
 	}
 
-	throughParent := rowSet{from: p.plan.quoted, filter: found[0].Constraint}
+	throughParent := p.whole
+	throughParent.filter = found[0].Constraint
 	isPruned, err := p.readsOnePartition(ctx, throughParent)
 	switch {
 	case err != nil:
@@ -161,26 +163,34 @@ func (p *partitionPage) scanTable(ctx context.Context) error {
 	}
 
 	p.progress.Scanned = true
-	return p.fetch(ctx, rowSet{from: p.plan.quoted}, strings.Join(constraints, " OR "))
+	return p.fetch(ctx, p.whole, strings.Join(constraints, " OR "))
 }
 
 // readDeparted reads the rows of a detached table whose keys the partitioned table lacks.
 func (p *partitionPage) readDeparted(ctx context.Context) error {
-	found, err := p.describe(ctx, p.page.Partitions.Departed[p.cursor.Part-len(p.page.Partitions.Arrived)])
+	oid := p.page.Partitions.Departed[p.cursor.Part-len(p.page.Partitions.Arrived)]
+	found, err := p.describe(ctx, oid)
 	if err != nil {
 		return err
 	}
 
+	heaps, err := catalog.Heaps(ctx, p.conn, oid)
+	if err != nil {
+		return err
+	}
+	canPage := slices.ContainsFunc(heaps, func(h catalog.Heap) bool { return h.OID == oid && h.HasUniqueIndexInOrderOf(p.plan.order) })
+
 	leading := p.plan.key[:min(len(p.key), len(p.plan.key))]
 	isKeyIndexed := len(p.key) > 0 && slices.Equal(slicesx.SortedSet(p.key), slicesx.SortedSet(leading))
-	if len(found) == 0 || found[0].IsAttached || !found[0].IsReadable || !found[0].HasKey || !isKeyIndexed {
+	if len(found) == 0 || found[0].IsAttached || !found[0].IsReadable || !canPage || !isKeyIndexed {
 		p.endPart()
 		return nil
 	}
 
 	// OFFSET 0 keeps the server from hashing the keys of the whole table for each page.
 	matches := slicesx.Map(p.key, func(column string) string { return "present." + column + " = departed." + column })
-	isGone := fmt.Sprintf("NOT EXISTS (SELECT FROM %s present WHERE %s OFFSET 0)", p.plan.quoted, strings.Join(matches, " AND "))
+	isGone := fmt.Sprintf("NOT EXISTS (SELECT FROM (SELECT %s FROM %s) present WHERE %s OFFSET 0)",
+		strings.Join(p.key, ", "), p.whole.from, strings.Join(matches, " AND "))
 	if err := p.fetch(ctx, rowSet{from: "ONLY " + found[0].Name + " departed"}, isGone); err != nil {
 		return err
 	}
@@ -194,12 +204,12 @@ func (p *partitionPage) readDeparted(ctx context.Context) error {
 }
 
 func (p *partitionPage) describe(ctx context.Context, oids ...uint32) ([]partition, error) {
-	return server.Collect(ctx, p.conn, pgx.RowToStructByPos[partition], partitionsSQL, p.plan.oid, oids, p.plan.children)
+	return server.Collect(ctx, p.conn, pgx.RowToStructByPos[partition], partitionsSQL, p.plan.definition.OID, oids, p.plan.children)
 }
 
 // fetch reads the rows after the cursor, and keeps those that meet a condition.
 func (p *partitionPage) fetch(ctx context.Context, rows rowSet, where string) error {
-	sql, args, err := p.plan.pageSQLOf(rows, source.Page{Where: where, After: p.cursor.After, Limit: p.page.Limit})
+	sql, args, err := p.plan.pageSQL(rows, source.Page{Where: where, After: p.cursor.After, Limit: p.page.Limit})
 	if err != nil {
 		return err
 	}

@@ -1,9 +1,7 @@
 package backfill
 
 import (
-	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
 	"hash/fnv"
 	"slices"
@@ -13,7 +11,6 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -28,19 +25,22 @@ const (
 
 // pagePlan holds what is needed to read the pages of one table.
 type pagePlan struct {
-	table              *source.Table
-	oid                uint32
-	quoted             string   // quoted table name, with ONLY unless it has partitions or a family
-	children, excluded []uint32 // of the family
-	wanted             []string // quoted columns of a row
-	types              []uint32 // of the wanted columns
-	key                []string // quoted columns by which the pages are sorted
-	casts              []string // SQL types of the key columns
-	shape              string
-	total              int64
-	createdAt          time.Time
+	table      *source.Table
+	definition *catalog.Table
+	order      []string // columns by which the pages are sorted
+	children   []uint32 // the followed tables that inherit from it
+	wanted     []string // quoted columns of a row
+	types      []uint32 // of the wanted columns
+	key        []string // order, quoted
+	casts      []string // SQL types of the key columns
+	shape      string
+	total      int64
+	createdAt  time.Time
 
 	unreadable *kafkasync.Fault // nil if the role may read the table
+	// ownRows and allRows are for pages without and with source.Page.Children. The first such page
+	// sets them.
+	ownRows, allRows *Rows
 }
 
 // getOrBuildPlan returns the cached plan for a table, or builds a new one.
@@ -81,17 +81,30 @@ func (r *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFa
 		return nil, t.NoUsableIndexFault(key)
 	}
 
-	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, oid: t.OID, quoted: t.FromClause(), total: facts.rows[t.OID], createdAt: time.Now()}
+	plan := &pagePlan{
+		table:      &source.Table{Name: name, Columns: wanted, PrimaryKey: primary},
+		definition: t,
+		order:      order,
+		total:      facts.rows[t.OID],
+		createdAt:  time.Now(),
+	}
 	if missing := facts.missing[t.OID]; len(missing) > 0 {
 		plan.unreadable = missingPrivilegesFault(facts.role, []catalog.Table{*t}, missing)
 	}
 
+	shape := fnv.New64a()
 	if family := r.selector.FamilyOf(name); family != nil {
-		plan.addChildren(family.Children)
+		plan.total = -1
+		for _, child := range family.Children {
+			if child.Excluded { // once it is not, the earlier pages lack its rows
+				shape.Write(fmt.Appendf(nil, "EXCEPT %d,", child.OID))
+			} else {
+				plan.children = append(plan.children, child.OID)
+			}
+		}
 	}
 
 	types := t.ColumnTypesGiven(facts.bases)
-	shape := fnv.New64a()
 	for _, column := range slices.Concat(wanted, order) {
 		a := &t.Columns[slices.IndexFunc(t.Columns, func(a catalog.Column) bool { return a.Name == column })]
 		shape.Write(fmt.Appendf(nil, "%q %s,", column, a.TypeName)) // never fails
@@ -113,97 +126,6 @@ func (r *Reader) buildAndCachePlan(name string, t *catalog.Table, facts *tableFa
 	plan.shape = fmt.Sprintf("%d.%x", t.OID, shape.Sum64())
 	r.plans[name] = plan
 	return plan, nil
-}
-
-// addChildren makes the pages include the rows of inheriting tables.
-func (p *pagePlan) addChildren(children []source.Child) {
-	p.quoted = strings.TrimPrefix(p.quoted, "ONLY ")
-	p.total = -1
-
-	for _, child := range children {
-		if child.Excluded {
-			p.excluded = append(p.excluded, child.OID)
-		} else {
-			p.children = append(p.children, child.OID)
-		}
-	}
-}
-
-// rowSet is the relation that a page reads, or the part of it that meets a filter. The filter must
-// leave out whole partitions, or nothing.
-type rowSet struct {
-	from, filter string
-}
-
-// pageSQL returns the statement that reads one page of the table.
-func (p *pagePlan) pageSQL(page source.Page) (sql string, args [][]byte, err error) {
-	from := p.quoted
-	if page.Children {
-		from = strings.TrimPrefix(from, "ONLY ")
-	} else if len(p.excluded) > 0 {
-		oids := slicesx.Map(p.excluded, func(oid uint32) string { return fmt.Sprint(oid) })
-		page.Where = fmt.Sprintf("tableoid NOT IN (%s) AND (%s\n)", strings.Join(oids, ", "), cmp.Or(page.Where, "true"))
-	}
-	return p.pageSQLOf(rowSet{from: from}, page)
-}
-
-// pageSQLOf returns the statement that reads one page. Unless page.Indexed is set, the statement
-// does not filter by page.Where, but returns that condition as a boolean column. With a filter, one
-// page could scan the whole table if few rows match and no index finds them.
-func (p *pagePlan) pageSQLOf(rows rowSet, page source.Page) (sql string, args [][]byte, err error) {
-	where := "true"
-	if page.Where != "" {
-		where = "(" + page.Where + "\n)" // the newline ends a comment in the condition
-	}
-
-	var filters []string
-	if rows.filter != "" {
-		filters = append(filters, "("+rows.filter+")")
-	}
-	if page.Indexed {
-		filters = append(filters, where)
-		where = "true"
-	}
-
-	key := strings.Join(p.key, ", ")
-	columns := slices.Concat(p.wanted, p.key)
-	from := rows.from
-
-	if page.After != "" {
-		var last []string
-		if err := json.Unmarshal([]byte(page.After), &last); err != nil || len(last) != len(p.key) {
-			return "", nil, fmt.Errorf("resuming after the key %s of %s: the table now has a different key", page.After, p.table.Name)
-		}
-
-		marks := make([]string, len(last))
-		for i, text := range last {
-			marks[i] = fmt.Sprintf("$%d::%s", i+1, p.casts[i])
-			args = append(args, []byte(text))
-		}
-		filters = append(filters, "("+key+") > ("+strings.Join(marks, ", ")+")")
-	}
-
-	if len(filters) > 0 {
-		from += " WHERE " + strings.Join(filters, " AND ")
-	}
-
-	if page.Indexed {
-		// If the planner sees the LIMIT, it may scan in key order until enough rows match, possibly
-		// through the whole table. OFFSET 0 hides the LIMIT, so that the planner optimizes for
-		// finding all matching rows.
-		from = "(SELECT " + strings.Join(slicesx.SortedSet(columns), ", ") + " FROM " + from + " OFFSET 0) AS found"
-	}
-
-	return fmt.Sprintf("SELECT %s, %s FROM %s ORDER BY %s LIMIT %d", where, strings.Join(columns, ", "), from, key, page.Limit), args, nil
-}
-
-// encodeCursor encodes the key of the last row for source.Page.After.
-func (p *pagePlan) encodeCursor(last [][]byte) (string, error) {
-	key, err := json.Marshal(slicesx.Map(last, func(text []byte) string { return string(text) }))
-	if err != nil {
-		return "", fmt.Errorf("recording the last key of %s: %w", p.table.Name, err)
-	}
-	return string(key), nil
 }
 
 // dummyValueTypesSQL describes column types, so that a dummy value can be built for each. It
@@ -309,8 +231,13 @@ func (r *Reader) WhereUpToCurrentLastRow(ctx context.Context, table string) (whe
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
 
+	rows, err := r.rowsToPage(ctx, plan, source.Page{Table: table})
+	if err != nil {
+		return "", plan.shape, err
+	}
+
 	key := strings.Join(plan.key, ", ")
-	sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s DESC LIMIT 1", key, plan.quoted, strings.Join(plan.key, " DESC, "))
+	sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s DESC LIMIT 1", key, rows.from, strings.Join(plan.key, " DESC, "))
 	found := r.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil).Read()
 	if found.Err != nil || len(found.Rows) == 0 {
 		return "", plan.shape, server.Classify(found.Err, "looking for the last row of "+table)

@@ -31,7 +31,7 @@ func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	sql, _, err := plan.pageSQL(source.Page{Table: "public.items", Where: "category = 7", Indexed: true, Limit: 50})
+	sql, _, err := plan.pageSQL(rowSet{from: "items"}, source.Page{Table: "public.items", Where: "category = 7", Indexed: true, Limit: 50})
 	if err != nil {
 		t.Fatal(err)
 	}

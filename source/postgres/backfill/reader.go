@@ -1,8 +1,9 @@
 // Package backfill reads the existing rows of Postgres tables, page by page and in key order. It
 // holds no snapshot: each page is one short query that continues after the last key.
 //
-// reader.go runs the queries that plan.go builds from what inspect.go finds. recent.go finds only
-// the recently written rows, and partitions.go only those of some partitions.
+// reader.go runs the queries that page.go builds. plan.go chooses their columns and order from what
+// inspect.go finds, and rows.go the relations that they read. recent.go finds only the recently
+// written rows, and partitions.go only those of some partitions.
 package backfill
 
 import (
@@ -164,11 +165,15 @@ func (r *Reader) readPage(ctx context.Context, page source.Page, b *source.Batch
 	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
 	defer cancel()
 
+	rows, err := r.rowsToPage(ctx, plan, page)
+	if err != nil {
+		return progress, err
+	}
 	if !page.Partitions.IsZero() {
-		return r.readPartitionPage(ctx, plan, page, b)
+		return r.readPartitionPage(ctx, plan, rows, page, b)
 	}
 
-	sql, args, err := plan.pageSQL(page)
+	sql, args, err := plan.pageSQL(rows, page)
 	if err != nil {
 		return progress, err
 	}
@@ -201,8 +206,8 @@ func (r *Reader) BuildRowWithZeroKey(ctx context.Context, table string, b *sourc
 	return server.Classify(err, "building a sample row of "+table)
 }
 
-// fetchRows runs a query, and appends the rows that match the condition to b. It returns the key of
-// the last row read, whether or not that row matched.
+// fetchRows runs a query, and appends the rows that match the condition to b. It returns the cursor
+// columns of the last row read, whether or not that row matched.
 func (p *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, args [][]byte, b *source.Batch, progress *source.Progress) (last [][]byte, err error) {
 	read := time.Now()
 	rows := conn.PgConn().ExecParams(ctx, sql, args, nil, nil, nil)
@@ -226,7 +231,7 @@ func (p *pagePlan) fetchRows(ctx context.Context, conn *pgx.Conn, sql string, ar
 		values := rows.Values()
 		progress.Read++
 		if last == nil {
-			last = make([][]byte, len(p.key))
+			last = make([][]byte, len(values)-1-len(p.wanted))
 		}
 		for i := range last { // copied, because the next row overwrites values
 			last[i] = append(last[i][:0], values[1+len(p.wanted)+i]...)

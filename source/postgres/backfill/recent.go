@@ -29,6 +29,7 @@ var _ source.RecentReader = (*Reader)(nil)
 type recentPlan struct {
 	pagePlan
 
+	quoted string   // the table, with ONLY unless it has partitions
 	extra  []string // see source.RecentPage.Columns
 	blocks []int64  // the size of each partition
 }
@@ -168,8 +169,8 @@ func (r *Reader) getOrBuildRecentPlan(ctx context.Context, page source.RecentPag
 		return nil, err
 	}
 
-	plan := &recentPlan{extra: page.Columns, pagePlan: pagePlan{
-		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.DefaultKey(r.selector)}, quoted: t.FromClause(), key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
+	plan := &recentPlan{quoted: t.FromClause(), extra: page.Columns, pagePlan: pagePlan{
+		table: &source.Table{Name: page.Table, Columns: wanted, PrimaryKey: t.DefaultKey(r.selector)}, key: []string{"ctid", "tableoid"}, createdAt: time.Now(),
 	}}
 	for _, name := range wanted {
 		plan.wanted = append(plan.wanted, server.QuoteName(name))

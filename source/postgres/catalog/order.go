@@ -26,12 +26,7 @@ func (t *Table) PaginationColumns(key []string) []string {
 
 // uniqueKeyOfAllPartitions returns the columns of a unique index that every partition has, or
 // nil. The server can then read the whole table in that order by merging the scans of these
-// indexes.
-//
-// Each index is unique only within its partition, so two rows of the table can be equal in these
-// columns. If a page ends between them, the next page skips the second row. The columns must
-// therefore include the Kafka message key, so that the skipped row has the same key as the sent
-// one.
+// indexes. The columns include the Kafka message key.
 func (t *Table) uniqueKeyOfAllPartitions(key []string) []string {
 	heaps := t.LeafPartitionsOrSelf()
 	if len(heaps) == 0 {

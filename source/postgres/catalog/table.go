@@ -85,6 +85,12 @@ func (r *Relation) PrimaryKey() []string {
 	return nil
 }
 
+// HasValidPrimaryKey reports whether a primary key covers all rows. That of a partitioned table may
+// still lack the indexes of some partitions.
+func (r *Relation) HasValidPrimaryKey() bool {
+	return slices.ContainsFunc(r.Indexes, func(x Index) bool { return x.Primary && (x.Usable || x.Deferrable) })
+}
+
 // identityIndexColumns returns the columns of the index of REPLICA IDENTITY USING INDEX, or nil.
 func (r *Relation) identityIndexColumns() []string {
 	for _, x := range r.Indexes {

@@ -113,7 +113,7 @@ func (c *checker) run(ctx context.Context) {
 	checkTables(c)
 	checkHypertables(ctx, c)
 	checkSelectPrivilege(ctx, c)
-	checkPaginationIndexes(c)
+	checkPaginationIndexes(ctx, c)
 	hintIfCannotPublishNewTables(ctx, c)
 
 	checkSlot(c)

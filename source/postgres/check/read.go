@@ -37,9 +37,25 @@ func checkSelectPrivilege(ctx context.Context, c *checker) {
 	case f != nil:
 		c.Warnf(finding.SelectPrivilege, findings.BackfillImpossible, f.Fix, "%s", f.What)
 	default:
+		checkPrivilegesOnChildren(ctx, c, found)
 		checkTouchQueryPrivileges(ctx, c, found)
 	}
 	c.Okf(finding.SelectPrivilege, "role %s can read the tables", c.server.Role)
+}
+
+// checkPrivilegesOnChildren checks the inheriting tables that a backfill cannot read through their
+// parent.
+func checkPrivilegesOnChildren(ctx context.Context, c *checker, found []catalog.Table) {
+	for i := range found {
+		if c.sel.FamilyOf(found[i].Name) == nil {
+			continue
+		}
+
+		rows, err := backfill.FindRows(ctx, c.conn, c.sel, &found[i])
+		if !c.failed(finding.SelectPrivilege, err) && rows.Unreadable != nil {
+			c.Warnf(finding.SelectPrivilege, findings.BackfillImpossible, rows.Unreadable.Fix, "%s", rows.Unreadable.What)
+		}
+	}
 }
 
 // checkTouchQueryPrivileges checks that the role may run each `touches[].where` condition. Such a
@@ -75,18 +91,40 @@ func checkTouchQueryPrivileges(ctx context.Context, c *checker, found []catalog.
 
 // checkPaginationIndexes checks that each table in tablesToRead has an index for reading its rows
 // in key order.
-func checkPaginationIndexes(c *checker) {
+func checkPaginationIndexes(ctx context.Context, c *checker) {
 	found := c.tablesToRead()
 	if len(found) == 0 {
 		return
 	}
 
-	for _, t := range found {
-		if key := t.MessageKey(c.sel); len(key) > 0 && t.PaginationColumns(key) == nil {
-			// A table without any key does not get here: another check (T03) reports it.
+	for i := range found {
+		t := &found[i]
+		switch key := t.MessageKey(c.sel); {
+		case len(key) == 0: // another check (T03) reports it
+		case t.PaginationColumns(key) == nil:
 			f := t.NoUsableIndexFault(key)
 			c.Warnf(finding.KeyOrder, findings.BackfillImpossible, f.Fix, "%s", f.What)
+		default:
+			checkPagesAreCheap(ctx, c, t)
 		}
 	}
 	c.Okf(finding.KeyOrder, "the tables can be read in key order")
+}
+
+// checkPagesAreCheap checks that the server need not sort a table, or one that inherits from it,
+// for each page.
+func checkPagesAreCheap(ctx context.Context, c *checker, t *catalog.Table) {
+	rows, err := backfill.FindRows(ctx, c.conn, c.sel, t)
+	if c.failed(finding.KeyOrder, err) {
+		return
+	}
+
+	switch f, err := rows.MissingIndexFault(ctx, c.conn); {
+	case server.HasSQLState(err, "55P03"):
+		c.Hintf(finding.KeyOrder, "a backfill waits until the lock is released", "", "%s is locked, and its indexes were not checked", t.Name)
+	case err != nil:
+		c.failed(finding.KeyOrder, server.Classify(err, "measuring "+t.Name))
+	case f != nil:
+		c.Warnf(finding.KeyOrder, findings.BackfillImpossible, f.Fix, "%s", f.What)
+	}
 }
