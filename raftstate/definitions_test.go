@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -134,10 +135,17 @@ func TestLease_LogsOnlyWhatANewTableChanges(t *testing.T) {
 		names = append(names, fmt.Sprint("public.table_", i))
 	}
 	save := func(ctx context.Context, l *raftstate.Lease, names []string) error {
+		routes := map[string]string{}
+		for _, name := range names {
+			routes[name] = "all"
+		}
+
 		logged.Store(0)
 		return errors.Join(
 			l.SaveCapturedTables(ctx, slicesx.Map(names, func(name string) source.Coverage { return source.Coverage{Table: name} }), nil),
-			l.SaveTopicOffsets(ctx, names),
+			l.SaveTopicOffsets(ctx, slicesx.Map(names, func(name string) sink.Topic { return sink.Topic{Name: name} })),
+			l.SaveRoutes(ctx, routes),
+			l.SaveQueryOnlyTables(ctx, names),
 			l.SaveDefinitions(ctx, strings.Join(names, "\n")),
 		)
 	}
@@ -149,7 +157,7 @@ func TestLease_LogsOnlyWhatANewTableChanges(t *testing.T) {
 	if got := logged.Load(); got > maxBytes {
 		t.Errorf("got %d bytes in the Raft log, want at most %d", got, maxBytes)
 	}
-	if got := n.TopicOffsets("shop"); !slices.Equal(got, names) {
+	if got := n.QueryOnlyTables("shop"); !slices.Equal(got, names) {
 		t.Errorf("got %d entries, want those of all %d tables", len(got), len(names))
 	}
 }
@@ -158,12 +166,12 @@ func TestLease_ConcurrentWritesOfAListAllSucceed(t *testing.T) {
 	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 
 	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		return errors.Join(slicesx.MapConcurrently(strings.Fields("a b c d e f g h"), func(topic string) error {
-			return l.SaveTopicOffsets(ctx, []string{topic})
+		return errors.Join(slicesx.MapConcurrently(strings.Fields("a b c d e f g h"), func(table string) error {
+			return l.SaveQueryOnlyTables(ctx, []string{table})
 		})...)
 	})
 
-	if got := n.TopicOffsets("shop"); len(got) != 1 {
+	if got := n.QueryOnlyTables("shop"); len(got) != 1 {
 		t.Errorf("got %q, want the list of one write", got)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -17,7 +18,9 @@ func bucketWrites(ctx context.Context, n *raftstate.Node, l *raftstate.Lease) ma
 	return map[string]func() error{
 		"pause":       func() error { return l.SetPipelinePausedSince(ctx, time.Now()) },
 		"overflows":   func() error { return l.SaveSlotOverflowTimes(ctx, []time.Time{time.Now()}) },
-		"offsets":     func() error { return l.SaveTopicOffsets(ctx, texts) },
+		"offsets":     func() error { return l.SaveTopicOffsets(ctx, []sink.Topic{{Name: "t"}}) },
+		"routes":      func() error { return l.SaveRoutes(ctx, map[string]string{"public.t": "t"}) },
+		"query-only":  func() error { return l.SaveQueryOnlyTables(ctx, texts) },
 		"truncates":   func() error { return l.SaveTruncatedTables(ctx, texts) },
 		"slot":        func() error { return l.SaveSlotClaim(ctx, source.SlotClaim{Name: "s"}) },
 		"definitions": func() error { return l.SaveDefinitions(ctx, "tables") },

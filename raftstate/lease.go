@@ -40,7 +40,6 @@ type Lease struct {
 }
 
 func newLease(n *Node, pipeline string, r state.PipelineState) *Lease {
-	intact, earlier := splitStateAndOldPosition(r.Intact)
 	return &Lease{
 		node:              n,
 		pipeline:          pipeline,
@@ -51,8 +50,8 @@ func newLease(n *Node, pipeline string, r state.PipelineState) *Lease {
 		skippedChanges:    r.HasSkippedChanges(),
 		capturedTables:    r.Covered,
 		position:          r.Position,
-		sourceState:       intact,
-		history:           positionHistory{earlier: cmp.Or(earlier, r.Position), next: r.Position, since: time.Now()},
+		sourceState:       r.SourceState,
+		history:           positionHistory{earlier: cmp.Or(r.MinutesAgo, r.Position), next: r.Position, since: time.Now()},
 		lastStartedCommit: r.N,
 		lastStoredCommit:  r.N,
 		sequenceLimit:     r.Ceiling,
@@ -123,12 +122,13 @@ func (l *Lease) CommitWithRowCounts(ctx context.Context, p source.Position, rows
 	}
 	l.lastStartedCommit++
 	c := state.Commit{
-		Pipeline: l.pipeline,
-		Epoch:    l.epoch,
-		N:        l.lastStartedCommit,
-		Position: p,
-		Intact:   joinStateAndOldPosition(l.sourceState, l.history.recordPosition(p, time.Now())),
-		Rows:     rows,
+		Pipeline:    l.pipeline,
+		Epoch:       l.epoch,
+		N:           l.lastStartedCommit,
+		Position:    p,
+		SourceState: l.sourceState,
+		MinutesAgo:  l.history.recordPosition(p, time.Now()),
+		Rows:        rows,
 	}
 	l.mu.Unlock()
 
@@ -365,22 +365,6 @@ func (l *Lease) SlotOverflowTimes() []time.Time {
 func (l *Lease) SaveSlotOverflowTimes(ctx context.Context, times []time.Time) error {
 	if err := l.put(ctx, state.SlotOverflowsBucket().Put(l.pipeline, times)); err != nil {
 		return fmt.Errorf("recording that pipeline %q resumes after its slot exceeded the WAL retention limit: %w", l.pipeline, err)
-	}
-	return nil
-}
-
-// Topics returns the entries that were last saved with SaveTopicOffsets, by this lease or an
-// earlier one. They include the offsets that Kafka has acknowledged for each topic. See
-// pipeline.TopicStateStore for their format.
-func (l *Lease) Topics() []string {
-	return bucketValue(l.node.machine, state.TopicOffsetsBucket(), l.pipeline)
-}
-
-// SaveTopicOffsets stores the offsets that Kafka has acknowledged for the pipeline's topics, and
-// waits for a quorum. See pipeline.TopicStateStore.
-func (l *Lease) SaveTopicOffsets(ctx context.Context, topics []string) error {
-	if err := l.patch(ctx, state.TopicOffsetsBucket().Put(l.pipeline, topics)); err != nil {
-		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
 }

@@ -21,9 +21,4 @@ func TestPositionHistory_ReturnsCheckpointFromFiveToTenMinutesAgo(t *testing.T) 
 			t.Fatalf("after %v: got the position of %v before, want %v to twice that", second, old, historyInterval)
 		}
 	}
-
-	intact, earlier := splitStateAndOldPosition(joinStateAndOldPosition("", tr.earlier))
-	if intact != "" || earlier != tr.earlier {
-		t.Errorf("got %q and %q back, want %q alone", intact, earlier, tr.earlier)
-	}
 }

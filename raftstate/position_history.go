@@ -1,7 +1,6 @@
 package raftstate
 
 import (
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -32,15 +31,4 @@ func (h *positionHistory) recordPosition(p source.Position, now time.Time) (minu
 		h.earlier = p
 	}
 	return h.earlier
-}
-
-// joinStateAndOldPosition joins Lease.SourceSpecificState and Lease.PositionMinutesAgo with a
-// space, because they share the field state.Commit.Intact.
-func joinStateAndOldPosition(sourceState, minutesAgo source.Position) source.Position {
-	return sourceState + " " + minutesAgo
-}
-
-func splitStateAndOldPosition(stored source.Position) (sourceState, minutesAgo source.Position) {
-	first, second, _ := strings.Cut(string(stored), " ")
-	return source.Position(first), source.Position(second)
 }

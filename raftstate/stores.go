@@ -61,10 +61,3 @@ func (n *Node) UpdateOwnershipValue(ctx context.Context, key string, change func
 	}
 	return nil
 }
-
-// TopicOffsets returns the Kafka offsets that Lease.SaveTopicOffsets last stored for a pipeline.
-// These are offsets that Kafka has acknowledged. The result comes from this node's copy of the
-// state, which may be stale.
-func (n *Node) TopicOffsets(pipeline string) []string {
-	return bucketValue(n.machine, state.TopicOffsetsBucket(), pipeline)
-}

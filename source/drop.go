@@ -2,10 +2,8 @@ package source
 
 import (
 	"context"
-	"fmt"
-	"net/url"
 	"slices"
-	"strings"
+	"strconv"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
@@ -20,10 +18,18 @@ type NameChecker interface {
 // DropState says what a dropped table's consumers are still owed. The values are stored.
 type DropState string
 
-// The values of DropState. A source sets DropDue or DropUnproven, and package drop the others.
+// The values of DropState. A source sets DropShadow, DropDue or DropUnproven.
 const (
-	// DropSettled needs no truncate: it was sent or declined, or the table was only renamed.
+	// DropSettled needs no truncate, for example because the table was only renamed. Before format
+	// 13, it also stood for DropSent and DropDeclined.
 	DropSettled DropState = ""
+	// DropShadow needs none either: no consumer stores the rows of an online schema change's copy.
+	DropShadow DropState = "shadow"
+	// DropSent has had its truncate.
+	DropSent DropState = "sent"
+	// DropDeclined gets none, by an operator's word.
+	DropDeclined DropState = "declined"
+
 	// DropDue gets its truncate once the name has stayed vacant for long enough.
 	DropDue DropState = "due"
 	// DropApproved gets its truncate at once, by an operator's word.
@@ -48,49 +54,79 @@ type Drop struct {
 	PrimaryKey []string
 }
 
+// WithTableDropped marks a table as dropped, for the list of captured tables. until is a position
+// at which the table no longer existed.
+//
+// The table stays in the list because consumers may still hold its rows. If a table of the same
+// name is created later, even an empty one, the entry causes a Gap, so that a backfill replaces the
+// old rows.
+func (c Coverage) WithTableDropped(droppedAt time.Time, until Position) Coverage {
+	if !c.IsDropped() {
+		c.DropTime = droppedAt.Unix()
+		c.Until = until
+	}
+	return c
+}
+
+// IsDropped reports whether the entry is that of a dropped table.
+func (c Coverage) IsDropped() bool { return c.DropTime != 0 }
+
 // Drop returns the record of a dropped table, and the zero Drop for any other table.
 func (c Coverage) Drop() Drop {
-	at, dropped := c.DroppedAt()
-	if !dropped {
+	if !c.IsDropped() {
 		return Drop{}
 	}
-
-	mark, _, _ := strings.Cut(c.ID, " ")
-	_, query, _ := strings.Cut(mark, "?")
-	values, _ := url.ParseQuery(query) // only WithDrop writes it
-	return Drop{At: at, State: DropState(values.Get("state")), PrimaryKey: values["key"]}
+	return Drop{At: time.Unix(c.DropTime, 0), State: c.DropState, PrimaryKey: c.DropKey.Names()}
 }
 
 // WithDrop replaces the record of a dropped table.
 func (c Coverage) WithDrop(d Drop) Coverage {
-	mark := fmt.Sprintf("%s%d", droppedIDPrefix, d.At.Unix())
-	if d.State != DropSettled {
-		// The Postgres source finds the OID in the former ID by its dot.
-		query := url.Values{"state": {string(d.State)}, "key": d.PrimaryKey}.Encode()
-		mark += "?" + strings.ReplaceAll(query, ".", "%2E")
-	}
-
-	_, formerID, _ := strings.Cut(c.ID, " ")
-	c.ID = mark + " " + formerID
+	c.DropTime = d.At.Unix()
+	c.DropState = d.State
+	c.DropKey = NewColumnList(d.PrimaryKey)
 	return c
 }
 
 // WithDropState changes the state of a dropped table.
 func (c Coverage) WithDropState(state DropState) Coverage {
-	d := c.Drop()
-	d.State = state
-	return c.WithDrop(d)
+	c.DropState = state
+	return c
 }
 
-// IsDropped reports whether the entry is that of a dropped table.
-func (c Coverage) IsDropped() bool {
-	_, dropped := c.DroppedAt()
-	return dropped
+// IsDroppedShadow reports whether the table was the copy of an online schema change.
+func (c Coverage) IsDroppedShadow() bool { return c.DropState == DropShadow }
+
+// AwaitsTruncate reports whether the table was dropped, and its consumers may still get a truncate.
+func (c Coverage) AwaitsTruncate() bool {
+	switch c.DropState {
+	case DropSettled, DropShadow, DropSent, DropDeclined:
+		return false
+	default:
+		return true
+	}
 }
 
-// AwaitsTruncate reports whether the table was dropped, and its truncate is neither sent nor
-// declined.
-func (c Coverage) AwaitsTruncate() bool { return c.Drop().State != DropSettled }
+// ColumnList holds the names of some columns. Unlike a slice, it can be compared with ==.
+type ColumnList struct{ quoted string }
+
+// NewColumnList returns a list of the names.
+func NewColumnList(names []string) (l ColumnList) {
+	for _, name := range names {
+		l.quoted += strconv.Quote(name)
+	}
+	return l
+}
+
+// Names returns what NewColumnList was given.
+func (l ColumnList) Names() (names []string) {
+	for rest := l.quoted; rest != ""; {
+		quoted, _ := strconv.QuotedPrefix(rest) // only NewColumnList writes it
+		name, _ := strconv.Unquote(quoted)
+		names = append(names, name)
+		rest = rest[len(quoted):]
+	}
+	return names
+}
 
 // Some applications create and drop tables continuously, so the list keeps only the newest entries
 // of dropped tables.
@@ -106,8 +142,8 @@ const (
 func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 	var settled, awaiting []time.Time
 	for _, c := range covered {
-		switch at, dropped := c.DroppedAt(); {
-		case !dropped:
+		switch at := time.Unix(c.DropTime, 0); {
+		case !c.IsDropped():
 		case c.AwaitsTruncate():
 			awaiting = append(awaiting, at)
 		default:
@@ -119,11 +155,11 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 	oldestAwaiting := oldestOfNewest(awaiting, maxAwaitingDrops)
 
 	return slices.DeleteFunc(covered, func(c Coverage) bool {
-		at, dropped := c.DroppedAt()
+		at := time.Unix(c.DropTime, 0)
 		if c.AwaitsTruncate() {
 			return at.Before(oldestAwaiting)
 		}
-		return dropped && at.Before(oldestSettled)
+		return c.IsDropped() && at.Before(oldestSettled)
 	})
 }
 

@@ -2,9 +2,6 @@ package source
 
 import (
 	"context"
-	"fmt"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -107,52 +104,14 @@ type Coverage struct {
 	// Until is the position at which capture of the table was interrupted; "" if it was not. When
 	// capture resumes, the changes in between are a Gap.
 	Until Position
-}
+	// ListedAt is the Unix time at which the name joined the list, or 0 if it was there from the
+	// start. Package drop sets it.
+	ListedAt int64
 
-// droppedIDPrefix is the prefix of a dropped table's ID. It is followed by the Unix time of the
-// drop, the query that WithDrop may add, a space, and the table's previous ID.
-const droppedIDPrefix = "dropped@"
-
-// WithTableDropped marks a table as dropped, for the list of captured tables. until is a position
-// at which the table no longer existed.
-//
-// The table stays in the list because consumers may still hold its rows. If a table of the same
-// name is created later, even an empty one, the entry causes a Gap, so that a backfill replaces the
-// old rows.
-func (c Coverage) WithTableDropped(droppedAt time.Time, until Position) Coverage {
-	if !c.IsDropped() {
-		c.ID = fmt.Sprintf("%s%d %s", droppedIDPrefix, droppedAt.Unix(), c.ID)
-		c.Until = until
-	}
-	return c
-}
-
-// DroppedAt returns when the table was dropped; ok is false if it was not.
-func (c Coverage) DroppedAt() (at time.Time, ok bool) {
-	rest, ok := strings.CutPrefix(c.ID, droppedIDPrefix)
-	if !ok {
-		return time.Time{}, false
-	}
-	mark, _, _ := strings.Cut(rest, " ")
-	digits, _, _ := strings.Cut(mark, "?")
-	seconds, err := strconv.ParseInt(digits, 10, 64)
-	return time.Unix(seconds, 0), err == nil
-}
-
-// shadowIDPrefix is the prefix that the ID of a shadow table gets when the table is dropped.
-const shadowIDPrefix = "shadow/"
-
-// AsShadow marks the table of an online schema change, whose rows no consumer stores. Call it
-// before WithTableDropped.
-func (c Coverage) AsShadow() Coverage {
-	c.ID = shadowIDPrefix + c.ID
-	return c
-}
-
-// IsDroppedShadow reports whether the table was marked by AsShadow, and then dropped.
-func (c Coverage) IsDroppedShadow() bool {
-	_, id, _ := strings.Cut(c.ID, " ")
-	return strings.HasPrefix(c.ID, droppedIDPrefix) && strings.HasPrefix(id, shadowIDPrefix)
+	// The other fields are zero unless the table was dropped. See Drop.
+	DropTime  int64 // Unix time
+	DropState DropState
+	DropKey   ColumnList
 }
 
 // TablesOf returns the name of every entry, whether or not its table is still captured.

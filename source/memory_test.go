@@ -11,10 +11,10 @@ func TestPruneDroppedTables_RemovesEntriesAfterOneWeek(t *testing.T) {
 	before := Coverage{Table: "public.items", ID: `t16411.16385@7["id"]`, Since: "5"}
 
 	gone := before.WithTableDropped(now, "9")
-	if at, dropped := gone.DroppedAt(); !dropped || !at.Equal(now) || gone.Until != "9" {
-		t.Fatalf("got %+v, dropped at %v (%v), want it left out from 9 on, and dropped at %v", gone, at, dropped, now)
+	if at := gone.Drop().At; !gone.IsDropped() || !at.Equal(now) || gone.Until != "9" {
+		t.Fatalf("got %+v, dropped at %v, want it left out from 9 on, and dropped at %v", gone, at, now)
 	}
-	if _, dropped := before.DroppedAt(); dropped {
+	if before.IsDropped() {
 		t.Error("got a drop time for a captured table, want none")
 	}
 

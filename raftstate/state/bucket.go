@@ -113,10 +113,6 @@ func SlotOverflowsBucket() Bucket[[]time.Time] {
 	return newListBucket("overflows", appendTime, readTime)
 }
 
-// TopicOffsetsBucket holds, for each pipeline, the offsets that Kafka has acknowledged, as strings
-// such as "products TOPIC_ID 120,98". Package pipeline defines the format.
-func TopicOffsetsBucket() Bucket[[]string] { return newTextsBucket[string]("topics") }
-
 // TruncatesBucket holds the tables of each pipeline that were truncated in the last minutes.
 func TruncatesBucket() Bucket[[]string] { return newTextsBucket[string]("truncates") }
 
@@ -159,6 +155,8 @@ func (s *State) PutsToDeletePipeline(pipeline string) (puts []Put) {
 		PauseTimesBucket().name,
 		SlotOverflowsBucket().name,
 		TopicOffsetsBucket().name,
+		RoutesBucket().name,
+		QueryOnlyTablesBucket().name,
 		TruncatesBucket().name,
 		HorizonsBucket().name,
 		SlotClaimsBucket().name,

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -18,13 +19,17 @@ func checkBucket[T any](t *testing.T, s *State, b Bucket[T], want T) {
 func TestBuckets_SurviveSnapshotUntilTheirPipelineIsDeleted(t *testing.T) {
 	at := time.Date(2026, 12, 1, 8, 30, 0, 123, time.UTC)
 	claim := source.SlotClaim{Name: "slot", Server: "71"}
+	topics := []sink.Topic{{Name: "products", ID: "5f2XQw", Ends: []int64{12, ^7}}, {Name: "variants"}}
+	routes := map[string]string{"public.a": "products", "public.b": ""}
 
 	s := New()
 	for _, c := range []Put{
 		PauseTimesBucket().Put("shop", at),
 		SlotOverflowsBucket().Put("shop", []time.Time{at, at.Add(time.Hour)}),
-		TopicOffsetsBucket().Put("shop", []string{"products 5f2XQw 11,0"}),
-		TopicOffsetsBucket().Put("shop", []string{"products 5f2XQw 12,0", "variants  7"}),
+		TopicOffsetsBucket().Put("shop", topics[:1]),
+		TopicOffsetsBucket().Put("shop", topics),
+		RoutesBucket().Put("shop", routes),
+		QueryOnlyTablesBucket().Put("shop", []string{"public.b"}),
 		TruncatesBucket().Put("shop", []string{"public.a", ""}),
 		HorizonsBucket().Put("shop", []source.Horizon{"7@0/16"}),
 		SlotClaimsBucket().Put("shop", claim),
@@ -45,7 +50,9 @@ func TestBuckets_SurviveSnapshotUntilTheirPipelineIsDeleted(t *testing.T) {
 	}
 	checkBucket(t, &restored, PauseTimesBucket(), at)
 	checkBucket(t, &restored, SlotOverflowsBucket(), []time.Time{at, at.Add(time.Hour)})
-	checkBucket(t, &restored, TopicOffsetsBucket(), []string{"products 5f2XQw 12,0", "variants  7"})
+	checkBucket(t, &restored, TopicOffsetsBucket(), topics)
+	checkBucket(t, &restored, RoutesBucket(), routes)
+	checkBucket(t, &restored, QueryOnlyTablesBucket(), []string{"public.b"})
 	checkBucket(t, &restored, TruncatesBucket(), []string{"public.a", ""})
 	checkBucket(t, &restored, HorizonsBucket(), []source.Horizon{"7@0/16"})
 	checkBucket(t, &restored, SlotClaimsBucket(), claim)

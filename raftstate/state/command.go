@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 	"github.com/kafkasync/kafkasync/raftstate/internal/delta"
+	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -28,10 +29,12 @@ const (
 	kindUnregisterTopic
 	kindBackfill
 	kindPut
-	kindUpdateTopicOffsets
+	kindOldTopicsUpdate
 	kindPutPatch
-	kindCapturedTablesPatch
+	kindOldCapturedTablesPatch
 	kindSetRowCounts
+	kindUpdateTopicOffsets
+	kindCapturedTablesPatch
 )
 
 // versions returns the oldest version that Decode reads for commands of kind k, and the version
@@ -39,8 +42,10 @@ const (
 func (k kind) versions() (oldest, current byte) {
 	switch k {
 	case kindCommit:
-		return 2, 3 // version 2 has no row counts
-	case kindSetCapturedTables, kindBackfill:
+		return 2, 3 // version 2 has no row counts, and one field for SourceState and MinutesAgo
+	case kindSetCapturedTables:
+		return 1, 3 // in version 1, a gap has no kind; before version 3, a drop is part of the ID
+	case kindBackfill:
 		return 1, 2 // in version 1, a gap has no kind
 	default:
 		return 1, 1
@@ -62,14 +67,15 @@ type GrantLease struct {
 	Micros           int64 // the proposer's clock, microseconds since 1970
 }
 
-// Commit is the command that moves a pipeline's checkpoint. The field Intact holds data that the
-// database source stores with the checkpoint, such as the name of its replication slot.
+// Commit is the command that moves a pipeline's checkpoint.
 type Commit struct {
 	Pipeline string
 	Epoch, N uint64
 	Position source.Position
-	Intact   source.Position
-	Rows     map[string]int64 // by table, the row counts that have changed; see RowCountsBucket
+	// SourceState is what the database source stores with the checkpoint, such as its slot's name.
+	SourceState source.Position
+	MinutesAgo  source.Position  // an earlier checkpoint
+	Rows        map[string]int64 // by table, the row counts that have changed; see RowCountsBucket
 }
 
 // ReserveSequenceNumbers is the command that increases the upper limit of the message sequence
@@ -162,16 +168,20 @@ func (c Commit) appendEncodedFields(b []byte) []byte {
 	b = codec.PutUint(b, c.Epoch)
 	b = codec.PutUint(b, c.N)
 	b = codec.PutString(b, string(c.Position))
-	b = codec.PutString(b, string(c.Intact))
+	b = codec.PutString(b, string(c.SourceState))
+	b = codec.PutString(b, string(c.MinutesAgo))
 	return codec.PutMap(b, c.Rows, codec.PutInt)
 }
 
 func (r *commandReader) readCommit(version byte) Commit {
-	c := Commit{Pipeline: r.Text(), Epoch: r.Uint(), N: r.Uint(), Position: source.Position(r.Text()), Intact: source.Position(r.Text())}
+	c := Commit{Pipeline: r.Text(), Epoch: r.Uint(), N: r.Uint(), Position: source.Position(r.Text())}
 	if version < 3 {
+		c.SourceState, c.MinutesAgo = r.readOldSourceState()
 		return c
 	}
 
+	c.SourceState = source.Position(r.Text())
+	c.MinutesAgo = source.Position(r.Text())
 	if rows := codec.Map(&r.Reader, r.Int); len(rows) > 0 {
 		c.Rows = rows
 	}
@@ -257,7 +267,7 @@ func Decode(data []byte) (Command, error) {
 	case kindMarkSetupStarted:
 		c = MarkDatabaseSetupStarted{Pipeline: r.Text(), Epoch: r.Uint()}
 	case kindSetCapturedTables:
-		c = SetCapturedTables{Pipeline: r.Text(), Epoch: r.Uint(), Covered: r.readCapturedTables(), Gaps: r.readGaps(version > 1)}
+		c = SetCapturedTables{Pipeline: r.Text(), Epoch: r.Uint(), Covered: r.readCapturedTables(version > 2), Gaps: r.readGaps(version > 1)}
 	case kindSkipChanges:
 		c = SkipChanges{Pipeline: r.Text(), Epoch: r.Uint(), Position: source.Position(r.Text()), Cause: r.Text()}
 	case kindDropPipeline:
@@ -272,12 +282,16 @@ func Decode(data []byte) (Command, error) {
 		c = SaveBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.readGaps(version > 1)}
 	case kindPut:
 		c = Put{Bucket: r.Text(), Key: r.Text(), Value: r.Text(), Epoch: r.Uint()}
+	case kindOldTopicsUpdate:
+		c = oldTopicsUpdate{pipeline: r.Text(), epoch: r.Uint(), entries: codec.List(&r.Reader, r.Text)}
 	case kindUpdateTopicOffsets:
-		c = UpdateTopicOffsets{Pipeline: r.Text(), Epoch: r.Uint(), Entries: codec.List(&r.Reader, r.Text)}
+		c = UpdateTopicOffsets{Pipeline: r.Text(), Epoch: r.Uint(), Topics: codec.List(&r.Reader, func() sink.Topic { return readTopic(&r.Reader) })}
 	case kindPutPatch:
 		c = putPatch{bucket: r.Text(), key: r.Text(), epoch: r.Uint(), value: delta.Read(&r.Reader)}
+	case kindOldCapturedTablesPatch:
+		c = oldCapturedTablesPatch{r.readCapturedTablesPatch()}
 	case kindCapturedTablesPatch:
-		c = capturedTablesPatch{pipeline: r.Text(), epoch: r.Uint(), covered: delta.Read(&r.Reader), gaps: r.readGaps(true)}
+		c = r.readCapturedTablesPatch()
 	case kindSetRowCounts:
 		c = r.readSetRowCounts()
 	default:

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -25,9 +26,9 @@ func TestEncode_BytesAreStable(t *testing.T) {
 			"0201" + "0000000473686f70" + "0000000161" + "00060a24181e4000",
 		},
 		{
-			Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15", Rows: map[string]int64{"t": 9}},
+			Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", SourceState: "0/15", MinutesAgo: "0/1", Rows: map[string]int64{"t": 9}},
 			"0303" + "0000000473686f70" + "0000000000000003" + "0000000000000007" + "00000004302f3136" +
-				"00000004302f3135" + "0000000000000001" + "0000000174" + "0000000000000009",
+				"00000004302f3135" + "00000003302f31" + "0000000000000001" + "0000000174" + "0000000000000009",
 		},
 		{
 			SetRowCounts{Pipeline: "shop", Epoch: 3, Counts: map[string]source.RowCount{"t": {Rows: 9, Measured: true}}},
@@ -41,17 +42,21 @@ func TestEncode_BytesAreStable(t *testing.T) {
 		{
 			SetCapturedTables{
 				Pipeline: "shop", Epoch: 3,
-				Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}, {Table: "u"}},
-				Gaps:    []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x", Kind: source.GapInitial}},
-			}, "0602" + "0000000473686f70" + "0000000000000003" +
-				"0000000000000002" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" + "0000000175" +
-				"000000000000000000000000" +
+				Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2", ListedAt: 5}, {
+					Table: "u", DropTime: 6, DropState: source.DropDue, DropKey: source.NewColumnList([]string{"k"}),
+				}},
+				Gaps: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x", Kind: source.GapInitial}},
+			}, "0603" + "0000000473686f70" + "0000000000000003" +
+				"0000000000000002" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" +
+				"0000000000000005" + "0000000000000000" +
+				"0000000175" + "000000000000000000000000" +
+				"0000000000000000" + "0000000000000006" + "00000003647565" + "0000000000000001" + "000000016b" +
 				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178" +
 				"00000007696e697469616c",
 		},
 		{
 			SetCapturedTables{Pipeline: "shop", Epoch: 3},
-			"0602" + "0000000473686f70" + "0000000000000003" + "0000000000000000" + "0000000000000000",
+			"0603" + "0000000473686f70" + "0000000000000003" + "0000000000000000" + "0000000000000000",
 		},
 		{
 			SkipChanges{Pipeline: "shop", Epoch: 3, Position: "0/16", Cause: "x"},
@@ -97,6 +102,11 @@ func TestEncode_BytesAreStable(t *testing.T) {
 				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178" + "00000000",
 		},
 		{
+			UpdateTopicOffsets{Pipeline: "shop", Epoch: 3, Topics: []sink.Topic{{Name: "t", ID: "x", Ends: []int64{7}}}},
+			"1201" + "0000000473686f70" + "0000000000000003" + "0000000000000001" + "0000000174" + "0000000178" +
+				"0000000000000001" + "0000000000000007",
+		},
+		{
 			Put{Bucket: "s", Key: "shop", Value: "{}", Epoch: 3},
 			"0d01" + "0000000173" + "0000000473686f70" + "000000027b7d" + "0000000000000003",
 		},
@@ -119,7 +129,7 @@ func TestEncode_BytesAreStable(t *testing.T) {
 }
 
 func TestDecode_RejectsMalformedCommands(t *testing.T) {
-	whole := Encode(Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15"})
+	whole := Encode(Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", SourceState: "0/15"})
 	tests := map[string][]byte{
 		"nothing":              {},
 		"no version":           {1},
@@ -160,7 +170,7 @@ func FuzzDecodeCommand(f *testing.F) {
 	for _, c := range []Command{
 		SetClusterID{ClusterID: "c1"},
 		GrantLease{Pipeline: "shop", Holder: "a", Micros: 1},
-		Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15"},
+		Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", SourceState: "0/15"},
 		ReserveSequenceNumbers{Pipeline: "shop", Epoch: 3, Ceiling: 9},
 		MarkDatabaseSetupStarted{Pipeline: "shop", Epoch: 3},
 		SetCapturedTables{
@@ -216,11 +226,11 @@ func FuzzEncodeCommand(f *testing.F) {
 			SetClusterID{ClusterID: text},
 			GrantLease{Pipeline: pipeline, Holder: text, Micros: number},
 			Commit{
-				Pipeline: pipeline,
-				Epoch:    epoch,
-				N:        n,
-				Position: source.Position(text),
-				Intact:   source.Position(pipeline),
+				Pipeline:    pipeline,
+				Epoch:       epoch,
+				N:           n,
+				Position:    source.Position(text),
+				SourceState: source.Position(pipeline),
 			},
 			ReserveSequenceNumbers{Pipeline: pipeline, Epoch: epoch, Ceiling: number},
 			MarkDatabaseSetupStarted{Pipeline: pipeline, Epoch: epoch},

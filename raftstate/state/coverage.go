@@ -85,12 +85,13 @@ func joinGaps(first, second source.Gap) source.Gap {
 func (s *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	before := slicesx.Set(source.TablesOf(s.Covered))
 
-	// now is the set of the captured tables' names. renamed maps a table ID to its new name.
+	// now is the set of the captured tables' names. renamed maps a table to its new name.
 	now := slicesx.Set(source.TablesOf(covered))
-	renamed := map[string]string{}
+	renamed := map[source.Coverage]string{}
 	for _, is := range covered {
-		if _, known := renamed[is.ID]; !known && is.ID != "" && !before[is.Table] {
-			renamed[is.ID] = is.Table
+		table := identityOf(is)
+		if _, known := renamed[table]; !known && table != (source.Coverage{}) && !before[is.Table] {
+			renamed[table] = is.Table
 		}
 	}
 
@@ -99,7 +100,7 @@ func (s *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 	names := map[string]string{}
 	for _, was := range s.Covered {
 		if !now[was.Table] {
-			names[was.Table] = renamed[was.ID]
+			names[was.Table] = renamed[identityOf(was)]
 		}
 	}
 
@@ -117,6 +118,12 @@ func (s *PipelineState) replaceCapturedTables(covered []source.Coverage) {
 		}
 	}
 	s.gaps = gaps
+}
+
+// identityOf returns the part of an entry that a rename keeps. A table's drop is no rename, although
+// the ID stays.
+func identityOf(c source.Coverage) source.Coverage {
+	return source.Coverage{ID: c.ID, DropTime: c.DropTime, DropState: c.DropState, DropKey: c.DropKey}
 }
 
 // recordGapsForSkippedChanges completes an earlier SkipChanges command. It records the skipped
@@ -183,13 +190,31 @@ func appendCapturedTables(b []byte, covered []source.Coverage) []byte {
 		b = codec.PutString(b, c.Table)
 		b = codec.PutString(b, c.ID)
 		b = codec.PutString(b, string(c.Since))
-		return codec.PutString(b, string(c.Until))
+		b = codec.PutString(b, string(c.Until))
+		b = codec.PutInt(b, c.ListedAt)
+		b = codec.PutInt(b, c.DropTime)
+		if c.IsDropped() {
+			b = codec.PutString(b, string(c.DropState))
+			b = codec.PutList(b, c.DropKey.Names(), codec.PutString)
+		}
+		return b
 	})
 }
 
-func (r *commandReader) readCapturedTables() []source.Coverage {
+func (r *commandReader) readCapturedTables(hasDropFields bool) []source.Coverage {
 	return codec.List(&r.Reader, func() source.Coverage {
-		return source.Coverage{Table: r.Text(), ID: r.Text(), Since: source.Position(r.Text()), Until: source.Position(r.Text())}
+		c := source.Coverage{Table: r.Text(), ID: r.Text(), Since: source.Position(r.Text()), Until: source.Position(r.Text())}
+		if !hasDropFields {
+			return withDropOfOldID(c)
+		}
+
+		c.ListedAt = r.Int()
+		c.DropTime = r.Int()
+		if c.IsDropped() {
+			c.DropState = source.DropState(r.Text())
+			c.DropKey = source.NewColumnList(codec.List(&r.Reader, r.Text))
+		}
+		return c
 	})
 }
 

@@ -169,7 +169,7 @@ func heldState(t *testing.T) State {
 	s := New()
 	mustApply(t, &s, GrantLease{"shop", "a", 100})
 	mustApply(t, &s, MarkDatabaseSetupStarted{"shop", 1})
-	mustApply(t, &s, Commit{"shop", 1, 1, "p1", "", nil})
+	mustApply(t, &s, Commit{"shop", 1, 1, "p1", "", "", nil})
 	mustApply(t, &s, SetCapturedTables{
 		"shop", 1,
 		[]source.Coverage{{Table: "a", ID: "1"}, {Table: "b", ID: "2"}, {Table: "c", Until: "p0"}},
@@ -202,17 +202,17 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 		},
 		{
 			"and closed by the first commit",
-			[]Command{SkipChanges{"shop", 1, "", "x"}, Commit{"shop", 1, 2, "p7", "", nil}, Commit{"shop", 1, 3, "p8", "", nil}},
+			[]Command{SkipChanges{"shop", 1, "", "x"}, Commit{"shop", 1, 2, "p7", "", "", nil}, Commit{"shop", 1, 3, "p8", "", "", nil}},
 			"p8", whole("p1", "p7", "x"), nil,
 		},
 		{
 			"under the next lease too",
-			[]Command{SkipChanges{"shop", 1, "", "x"}, GrantLease{"shop", "b", 100}, Commit{"shop", 2, 1, "p7", "", nil}},
+			[]Command{SkipChanges{"shop", 1, "", "x"}, GrantLease{"shop", "b", 100}, Commit{"shop", 2, 1, "p7", "", "", nil}},
 			"p7", whole("p1", "p7", "x"), nil,
 		},
 		{
 			"twice before a commit: it began with the first",
-			[]Command{SkipChanges{"shop", 1, "", "x"}, SkipChanges{"shop", 1, "", "y"}, Commit{"shop", 1, 2, "p7", "", nil}},
+			[]Command{SkipChanges{"shop", 1, "", "x"}, SkipChanges{"shop", 1, "", "y"}, Commit{"shop", 1, 2, "p7", "", "", nil}},
 			"p7", whole("p1", "p7", "x"), nil,
 		},
 		{
@@ -225,7 +225,7 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 			[]Command{
 				SetCapturedTables{"shop", 1, nil, nil},
 				SkipChanges{"shop", 1, "p6", "x"},
-				Commit{"shop", 1, 2, "p7", "", nil},
+				Commit{"shop", 1, 2, "p7", "", "", nil},
 			},
 			"p7", nil, &skippedWALRange{"p1", "x"},
 		},
@@ -235,7 +235,7 @@ func TestSkipChanges_RecordsMissedChangesPerCapturedTable(t *testing.T) {
 				SetCapturedTables{"shop", 1, nil, nil},
 				SkipChanges{"shop", 1, "p6", "x"},
 				SetCapturedTables{"shop", 1, []source.Coverage{{Table: "a"}, {Table: "b"}}, nil},
-				Commit{"shop", 1, 2, "p7", "", nil},
+				Commit{"shop", 1, 2, "p7", "", "", nil},
 			},
 			"p7", whole("p1", "p7", "x"), nil,
 		},
@@ -259,7 +259,7 @@ func TestSkipChanges_GapHasNoStartIfThereIsNoCheckpoint(t *testing.T) {
 	mustApply(t, &s, GrantLease{"shop", "a", 100})
 	mustApply(t, &s, SkipChanges{"shop", 1, "", "adopted"})
 	mustApply(t, &s, SetCapturedTables{"shop", 1, []source.Coverage{{Table: "a"}}, nil})
-	r := mustApply(t, &s, Commit{"shop", 1, 1, "p3", "", nil})
+	r := mustApply(t, &s, Commit{"shop", 1, 1, "p3", "", "", nil})
 	want := []source.Gap{{Table: "a", To: "p3", Cause: "adopted"}}
 	if !r.Declared || !reflect.DeepEqual(r.gaps, want) {
 		t.Errorf("got declared %t and %v, want a gap from the table's beginning", r.Declared, r.gaps)
@@ -310,7 +310,7 @@ func TestDropPipeline_KeepsLeaseEpochAndReservedSequenceNumbers(t *testing.T) {
 	if want := (PipelineState{Epoch: 1, holder: "a", N: 1, Ceiling: 900}); !reflect.DeepEqual(r, want) {
 		t.Errorf("got %+v, want %+v", r, want)
 	}
-	if _, err := s.Apply(Commit{"shop", 1, 1, "p9", "", nil}); err == nil {
+	if _, err := s.Apply(Commit{"shop", 1, 1, "p9", "", "", nil}); err == nil {
 		t.Error("got a commit with an old number accepted after the drop, want an error")
 	}
 }

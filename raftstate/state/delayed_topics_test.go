@@ -114,7 +114,7 @@ func TestDelaySettings_NoOpCommandsDoNotIncrementRevision(t *testing.T) {
 	mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
 	mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
 	mustApply(t, &s, GrantLease{"shop", "b", 1})
-	mustApply(t, &s, Commit{"shop", 2, 1, "p1", "", nil})
+	mustApply(t, &s, Commit{"shop", 2, 1, "p1", "", "", nil})
 	checkPairs(t, s, 1)
 
 	mustApply(t, &s, SetDelayRules{"a", nil})

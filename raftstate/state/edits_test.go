@@ -63,7 +63,7 @@ func TestLister_CopiesNoListAfterCheckpoint(t *testing.T) {
 	lister.Pipelines(&s)
 
 	got := allocatedBy(func() {
-		mustApply(t, &s, Commit{"shop", 1, 1, "p1", "", nil})
+		mustApply(t, &s, Commit{"shop", 1, 1, "p1", "", "", nil})
 		lister.Pipelines(&s)
 	})
 

@@ -65,7 +65,7 @@ func undisguise(member string, rules []DelayRule) (_ Put, ok bool) {
 	case "overflows":
 		return SlotOverflowsBucket().Put(key, slicesx.Map(rules, timeOf)), true
 	case "topics": // these texts have a space of their own
-		return TopicOffsetsBucket().Put(key, slicesx.Map(rules, func(rule DelayRule) string { return rule.Topics })), true
+		return OldTopicsBucket().Put(key, slicesx.Map(rules, func(rule DelayRule) string { return rule.Topics })), true
 	case "truncates", "horizons":
 		return newTextsBucket[string](bucket).Put(key, slicesx.Map(rules, textOf)), true
 	case "definitions-epoch":

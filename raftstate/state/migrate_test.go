@@ -36,7 +36,7 @@ func TestDecode_TranslatesDisguisedBuckets(t *testing.T) {
 
 	checkBucket(t, &s, PauseTimesBucket(), at)
 	checkBucket(t, &s, SlotOverflowsBucket(), []time.Time{at, at.Add(time.Hour)})
-	checkBucket(t, &s, TopicOffsetsBucket(), []string{"products 5f2XQw 12,0", "+ public.a"})
+	checkBucket(t, &s, OldTopicsBucket(), []string{"products 5f2XQw 12,0", "+ public.a"})
 	checkBucket(t, &s, TruncatesBucket(), []string{"public.a", " b"})
 	checkBucket(t, &s, HorizonsBucket(), []source.Horizon{"7@0/16"})
 	checkBucket(t, &s, SlotClaimsBucket(), source.SlotClaim{Name: "slot", Server: "71"})
@@ -144,10 +144,10 @@ func TestDecodeSnapshot_ReadsVersion3(t *testing.T) {
 		clusterID: "c1",
 		pipelines: map[string]PipelineState{"shop": {
 			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
-			Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
-			gaps:    []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x"}},
-			skipped: &skippedWALRange{from: "0/4", cause: "y"},
-			Intact:  "0/15",
+			Covered:     []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
+			gaps:        []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x"}},
+			skipped:     &skippedWALRange{from: "0/4", cause: "y"},
+			SourceState: "0/15",
 		}},
 		delayedTopics: []kafkasync.Pair{{Topic: "t", Delay: time.Second, ID: "x", Ends: []int64{7}}},
 		rulesByMember: map[string][]DelayRule{"a": {{Topics: "*", Delay: time.Second}}},

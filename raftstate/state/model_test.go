@@ -106,13 +106,13 @@ func (m *model) record(pipeline string) PipelineState {
 	for _, c := range m.commandsOf(pipeline) {
 		switch c := c.(type) {
 		case Commit:
-			r.Position, r.Intact = c.Position, c.Intact
+			r.Position, r.SourceState, r.MinutesAgo = c.Position, c.SourceState, c.MinutesAgo
 		case MarkDatabaseSetupStarted:
 			r.Declared = true
 		case SetCapturedTables:
 			r.Covered = c.Covered
 		case SkipChanges:
-			r.Position, r.Intact = c.Position, ""
+			r.Position, r.SourceState, r.MinutesAgo = c.Position, "", ""
 			r.Declared = true
 		}
 	}

@@ -1,11 +1,14 @@
 package state
 
 import (
-	"slices"
+	"reflect"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/sink"
 )
 
 func TestUpdateTopicOffsets_ReplacesOnlyItsTopicsUnderCurrentLease(t *testing.T) {
+	topic := func(name string, ends ...int64) sink.Topic { return sink.Topic{Name: name, ID: "id", Ends: ends} }
 	s := New()
 	apply := func(c Command) error {
 		decoded, err := Decode(Encode(c))
@@ -17,20 +20,20 @@ func TestUpdateTopicOffsets_ReplacesOnlyItsTopicsUnderCurrentLease(t *testing.T)
 
 	for _, c := range []Command{
 		GrantLease{Pipeline: "shop", Holder: "a"},
-		TopicOffsetsBucket().Put("shop", []string{"a id 1,2", "ab id 3", ">a public.a", "+ public.b"}),
-		UpdateTopicOffsets{Pipeline: "shop", Epoch: 1, Entries: []string{"a id 1,5", "c  7"}},
+		TopicOffsetsBucket().Put("shop", []sink.Topic{topic("a", 1, 2), topic("ab", 3)}),
+		UpdateTopicOffsets{Pipeline: "shop", Epoch: 1, Topics: []sink.Topic{topic("a", 1, 5), topic("c", 7)}},
 		GrantLease{Pipeline: "shop", Holder: "b"},
 	} {
 		if err := apply(c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := apply(UpdateTopicOffsets{Pipeline: "shop", Epoch: 1, Entries: []string{"a id 9,9"}}); err == nil {
+	if err := apply(UpdateTopicOffsets{Pipeline: "shop", Epoch: 1, Topics: []sink.Topic{topic("a", 9, 9)}}); err == nil {
 		t.Error("got the write of an old lease accepted, want it fenced")
 	}
 
-	want := []string{"a id 1,5", "ab id 3", ">a public.a", "+ public.b", "c  7"}
-	if got := TopicOffsetsBucket().Get(&s, "shop"); !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+	want := []sink.Topic{topic("a", 1, 5), topic("ab", 3), topic("c", 7)}
+	if got := TopicOffsetsBucket().Get(&s, "shop"); !reflect.DeepEqual(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -74,14 +74,22 @@ func (c capturedTablesPatch) appendEncodedFields(b []byte) []byte {
 	return appendEncodedGaps(b, c.gaps)
 }
 
+func (r *commandReader) readCapturedTablesPatch() capturedTablesPatch {
+	return capturedTablesPatch{pipeline: r.Text(), epoch: r.Uint(), covered: delta.Read(&r.Reader), gaps: r.readGaps(true)}
+}
+
 func (c capturedTablesPatch) applyTo(r *PipelineState) error {
-	encoded, err := c.covered.Apply(encodeCapturedTables(r.Covered))
+	return c.applyToEncoded(r, encodeCapturedTables(r.Covered), true)
+}
+
+func (c capturedTablesPatch) applyToEncoded(r *PipelineState, base string, hasDropFields bool) error {
+	encoded, err := c.covered.Apply(base)
 	if err != nil {
 		return fmt.Errorf("patching the captured tables: %w", err)
 	}
 
 	reader := &commandReader{codec.Reader{Rest: []byte(encoded)}}
-	covered := reader.readCapturedTables()
+	covered := reader.readCapturedTables(hasDropFields)
 	if err := reader.CheckFullyDecoded(); err != nil {
 		return fmt.Errorf("decoding the patched list of captured tables: %w", err)
 	}

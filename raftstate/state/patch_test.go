@@ -36,7 +36,7 @@ func commandsFor(tables []string) []Patchable {
 		set.Covered = append(set.Covered, source.Coverage{Table: table, ID: "id of " + table})
 	}
 
-	put := TopicOffsetsBucket().Put("shop", tables)
+	put := QueryOnlyTablesBucket().Put("shop", tables)
 	put.Epoch = 1
 	return []Patchable{set, put}
 }
@@ -92,11 +92,15 @@ func TestPatch_StoredBytesKeepTheirEffect(t *testing.T) {
 		zero       = "0000000000000000"
 	)
 	entry := "0000000174" + strings.Repeat("00000000", 3)
+	times := zero + zero
 	base := Put{Bucket: "b", Key: "shop", Value: "abc"}
 
 	for stored, same := range map[string]Command{
 		"0f01" + "0000000162" + shopAtOne + hashOfABC + one + "0000000178" + one + "0000000000000002": Put{
 			Bucket: "b", Key: "shop", Value: "xbc",
+		},
+		"1301" + shopAtOne + hashOfZero + one + "00000029" + one + entry + times + zero + zero + zero: SetCapturedTables{
+			Pipeline: "shop", Epoch: 1, Covered: []source.Coverage{{Table: "t"}},
 		},
 		"1001" + shopAtOne + hashOfZero + one + "00000019" + one + entry + zero + zero + zero: SetCapturedTables{
 			Pipeline: "shop", Epoch: 1, Covered: []source.Coverage{{Table: "t"}},

@@ -82,7 +82,7 @@ func TestRowCounts_AreForgotten(t *testing.T) {
 }
 
 func TestDecode_ReadsCommitWithoutRowCounts(t *testing.T) {
-	want := Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15"}
+	want := Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", SourceState: "0/15"}
 	version2, _ := hex.DecodeString("0302" + "0000000473686f70" + "0000000000000003" + "0000000000000007" +
 		"00000004302f3136" + "00000004302f3135")
 

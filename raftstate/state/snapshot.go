@@ -8,10 +8,11 @@ import (
 )
 
 // A snapshot's first byte is its version. As with commands, the encoding of a version never
-// changes. Version 4 added the backfills, and version 5 the buckets and the kinds of gaps.
+// changes. Version 4 added the backfills, version 5 the buckets and the kinds of gaps, and version
+// 6 the fields of drops and MinutesAgo.
 const (
 	oldestSnapshotVersion = 3
-	snapshotVersion       = 5
+	snapshotVersion       = 6
 )
 
 // EncodeSnapshot encodes the state deterministically.
@@ -39,7 +40,8 @@ func appendPipeline(b []byte, p PipelineState) []byte {
 	b = appendCapturedTables(b, p.Covered)
 	b = appendEncodedGaps(b, p.gaps)
 	b = appendSkippedWALRange(b, p.skipped)
-	b = codec.PutString(b, string(p.Intact))
+	b = codec.PutString(b, string(p.SourceState))
+	b = codec.PutString(b, string(p.MinutesAgo))
 	return appendBackfills(b, p.backfills)
 }
 
@@ -85,11 +87,18 @@ func (r *commandReader) readPipeline(version byte) PipelineState {
 		Position: source.Position(r.Text()),
 		Ceiling:  r.Int(),
 		Declared: r.Bool(),
-		Covered:  r.readCapturedTables(),
+		Covered:  r.readCapturedTables(version >= 6),
 		gaps:     r.readGaps(version >= 5),
 		skipped:  r.readSkippedWALRange(),
-		Intact:   source.Position(r.Text()),
 	}
+
+	if version >= 6 {
+		p.SourceState = source.Position(r.Text())
+		p.MinutesAgo = source.Position(r.Text())
+	} else {
+		p.SourceState, p.MinutesAgo = r.readOldSourceState()
+	}
+
 	if version >= 4 {
 		p.backfills = r.readBackfills()
 	}

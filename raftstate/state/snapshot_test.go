@@ -17,11 +17,11 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 	s := State{clusterID: "c1", pipelines: map[string]PipelineState{
 		"shop": {
 			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
-			Covered:   []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
-			gaps:      []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x", Kind: source.GapInitial}},
-			backfills: []Backfill{{ID: 1, Revision: 2, Data: "xy"}},
-			skipped:   &skippedWALRange{from: "0/4", cause: "y"},
-			Intact:    "0/15",
+			Covered:     []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
+			gaps:        []source.Gap{{Table: "t", From: "0/2", To: "0/3", Cause: "x", Kind: source.GapInitial}},
+			backfills:   []Backfill{{ID: 1, Revision: 2, Data: "xy"}},
+			skipped:     &skippedWALRange{from: "0/4", cause: "y"},
+			SourceState: "0/15", MinutesAgo: "0/1",
 		},
 		"crm": {Epoch: 1, holder: "bc", Ceiling: 5},
 	}, delayedTopics: []kafkasync.Pair{
@@ -33,16 +33,17 @@ func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 		"a": {{Topics: "shop.*", Delay: time.Second}, {Topics: "t", Delay: 5 * time.Minute}},
 	}, revision: 6, lastBackfill: 1, buckets: map[string]map[string]string{"s": {"b": "y", "a": "x"}}}
 
-	want := "05" + "000000026331" + "0000000000000002" +
+	want := "06" + "000000026331" + "0000000000000002" +
 		"0000000363726d" + "0000000000000001" + "000000026263" + "0000000000000000" + "00000000" + "0000000000000005" +
 		"00" +
-		"0000000000000000" + "0000000000000000" + "00" + "00000000" + "0000000000000000" +
+		"0000000000000000" + "0000000000000000" + "00" + "00000000" + "00000000" + "0000000000000000" +
 		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" +
 		"00060a24181e4000" + "01" +
 		"0000000000000001" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" +
+		"0000000000000000" + "0000000000000000" +
 		"0000000000000001" + "0000000174" + "00000003302f32" + "00000003302f33" + "0000000178" +
 		"00000007696e697469616c" +
-		"01" + "00000003302f34" + "0000000179" + "00000004302f3135" +
+		"01" + "00000003302f34" + "0000000179" + "00000004302f3135" + "00000003302f31" +
 		"0000000000000001" + "0000000000000001" + "0000000000000002" + "000000027879" +
 		"0000000000000006" + "0000000000000003" +
 		"0000000174" + "000000003b9aca00" + "0000000178" + "0000000000000002" + "0000000000000007" +
@@ -142,10 +143,10 @@ func FuzzDecodeSnapshot(f *testing.F) {
 			"shop": {Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 9, Declared: true},
 			"crm":  {},
 			"web": {
-				Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
-				gaps:    []source.Gap{{Table: "t", To: "0/3", Cause: "x"}},
-				skipped: &skippedWALRange{from: "0/4", cause: "y"},
-				Intact:  "0/15",
+				Covered:     []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2"}},
+				gaps:        []source.Gap{{Table: "t", To: "0/3", Cause: "x"}},
+				skipped:     &skippedWALRange{from: "0/4", cause: "y"},
+				SourceState: "0/15",
 			},
 		},
 		delayedTopics: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}},

@@ -59,9 +59,10 @@ type PipelineState struct {
 
 	N        uint64 // number of the last commit under Epoch
 	Position source.Position
-	Intact   source.Position // opaque data of the database source; "" if not known
 	Ceiling  int64
 	Declared bool
+
+	SourceState, MinutesAgo source.Position // see Commit; "" if not known
 
 	Covered   []source.Coverage
 	gaps      []source.Gap
@@ -124,6 +125,10 @@ func (s *State) Apply(c Command) (PipelineState, error) {
 		return s.updateTopicOffsets(c)
 	case SetRowCounts:
 		return s.applySetRowCounts(c)
+	case oldCapturedTablesPatch:
+		return s.updateCapturedTables(c.pipeline, c.epoch, c.applyTo)
+	case oldTopicsUpdate:
+		return s.applyOldTopicsUpdate(c)
 	case disguisedPut:
 		s.applyDisguisedPut(c)
 		return PipelineState{}, nil
@@ -192,7 +197,8 @@ func (c Commit) applyTo(r *PipelineState) error {
 
 	r.N = c.N
 	r.Position = c.Position
-	r.Intact = c.Intact
+	r.SourceState = c.SourceState
+	r.MinutesAgo = c.MinutesAgo
 	r.recordGapsForSkippedChanges()
 	return nil
 }
@@ -223,7 +229,8 @@ func (c SkipChanges) applyTo(r *PipelineState) error {
 	}
 	r.Declared = true
 	r.Position = c.Position
-	r.Intact = ""
+	r.SourceState = ""
+	r.MinutesAgo = ""
 	if c.Position != "" {
 		r.recordGapsForSkippedChanges()
 	}

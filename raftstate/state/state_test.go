@@ -62,12 +62,12 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		command Command
 		want    error
 	}{
-		{"a commit of an older epoch", Commit{"shop", 1, 99, "p9", "", nil}, ErrFenced},
-		{"a commit of an epoch that was never granted", Commit{"shop", 3, 99, "p9", "", nil}, ErrFenced},
-		{"a commit of an unknown pipeline", Commit{"crm", 0, 1, "p9", "", nil}, ErrFenced},
-		{"a commit with the last number", Commit{"shop", 2, 5, "p9", "", nil}, ErrFenced},
-		{"a commit with a lower number", Commit{"shop", 2, 4, "p9", "", nil}, ErrFenced},
-		{"a commit of nothing", Commit{"shop", 2, 6, "", "", nil}, errRejected},
+		{"a commit of an older epoch", Commit{"shop", 1, 99, "p9", "", "", nil}, ErrFenced},
+		{"a commit of an epoch that was never granted", Commit{"shop", 3, 99, "p9", "", "", nil}, ErrFenced},
+		{"a commit of an unknown pipeline", Commit{"crm", 0, 1, "p9", "", "", nil}, ErrFenced},
+		{"a commit with the last number", Commit{"shop", 2, 5, "p9", "", "", nil}, ErrFenced},
+		{"a commit with a lower number", Commit{"shop", 2, 4, "p9", "", "", nil}, ErrFenced},
+		{"a commit of nothing", Commit{"shop", 2, 6, "", "", "", nil}, errRejected},
 		{"a ceiling of an older epoch", ReserveSequenceNumbers{"shop", 1, 900}, ErrFenced},
 		{"a ceiling above 2^53", ReserveSequenceNumbers{"shop", 2, seqLimit + 1}, errRejected},
 		{"a declaration of an older epoch", MarkDatabaseSetupStarted{"shop", 1}, ErrFenced},
@@ -118,7 +118,7 @@ func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 		mustApply(t, &s, SetClusterID{"c1"})
 		mustApply(t, &s, GrantLease{"shop", "a", 100})
 		mustApply(t, &s, GrantLease{"shop", "a", 100})
-		mustApply(t, &s, Commit{"shop", 2, 5, "p5", "", nil})
+		mustApply(t, &s, Commit{"shop", 2, 5, "p5", "", "", nil})
 		mustApply(t, &s, RegisterDelayedTopic{"shop", 2, testPair("t", time.Second)})
 		mustApply(t, &s, SetDelayRules{"a", []DelayRule{{"t", time.Second}}})
 		before := EncodeSnapshot(s)
@@ -221,7 +221,7 @@ func randomCommand(rng *rand.Rand, s *State) Command {
 	case 23, 24, 25, 26:
 		return randomBackfill(rng, s, pipeline)
 	default:
-		return Commit{pipeline, epoch, uint64(rng.IntN(20)), position, source.Position(fmt.Sprint("i", rng.IntN(1000))), nil}
+		return Commit{pipeline, epoch, uint64(rng.IntN(20)), position, source.Position(fmt.Sprint("i", rng.IntN(1000))), position + "-", nil}
 	}
 }
 

@@ -46,7 +46,7 @@ func (r *streamReader) wantOmitted(t *testing.T, s *mysql.Source, want map[strin
 		}
 	}
 	for _, c := range r.memory.CapturedTables() {
-		if _, dropped := c.DroppedAt(); dropped {
+		if c.IsDropped() {
 			continue
 		}
 		if _, out := want[strings.TrimPrefix(c.Table, r.prefix)]; out != (c.Until != "") {

@@ -140,7 +140,7 @@ func (r *streamReader) wantOnlyShadowsDropped(t *testing.T) {
 	t.Helper()
 
 	for _, c := range r.memory.CapturedTables() {
-		if _, dropped := c.DroppedAt(); dropped && !c.IsDroppedShadow() {
+		if c.IsDropped() && !c.IsDroppedShadow() {
 			t.Errorf("got %s dropped, want only shadow tables", c.Table)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 func (r *streamReader) covered() []string {
 	var names []string
 	for _, c := range r.memory.CapturedTables() {
-		if _, dropped := c.DroppedAt(); !dropped {
+		if !c.IsDropped() {
 			names = append(names, strings.TrimPrefix(c.Table, r.prefix))
 		}
 	}

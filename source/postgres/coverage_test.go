@@ -21,7 +21,7 @@ import (
 func covered(memory *sourcetest.FakeState) []string {
 	var list []string
 	for _, c := range memory.CapturedTables() {
-		if _, dropped := c.DroppedAt(); dropped {
+		if c.IsDropped() {
 			continue
 		}
 		if c.Until != "" {

@@ -27,7 +27,7 @@ func (op *Operator) forgetDroppedTables(ctx context.Context, m *supervisor.Pipel
 			"", "'kafkasync status' shows the dropped tables")
 	}
 
-	state := source.DropSettled
+	state := source.DropDeclined
 	text := "The consumers of %s will get no truncate, and keep the dropped rows."
 	if cmd.Truncate {
 		state = source.DropApproved

@@ -27,7 +27,7 @@ func Plan(s *state.State) ([]state.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.Concat(backfills, planRowCounts(s), events, planDefinitions(s)), nil
+	return slices.Concat(backfills, planRowCounts(s), events, planDefinitions(s), planTopics(s)), nil
 }
 
 func planBackfills(s *state.State) (commands []state.Command, _ error) {

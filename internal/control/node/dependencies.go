@@ -9,7 +9,6 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -76,7 +75,7 @@ func (n *Node) newTableFilter(name string, router *route.Router) func(tables []s
 			return nil
 		}
 
-		names := pipeline.ParseQueryOnlyTables(n.raft.TopicOffsets(name))
+		names := n.raft.QueryOnlyTables(name)
 		forStores := slicesx.Set(names)
 		return slices.DeleteFunc(unmatched, func(table string) bool { return forStores[table] || source.IsAmongTables(table, names) })
 	}

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -94,8 +95,8 @@ func (n *Node) topicsWithDelay() ([]kafkasync.Pair, <-chan struct{}) {
 func withStaleOffsetsCleared(run runFunc) runFunc {
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {
-		if !forgotten && len(lease.Topics()) > 0 {
-			if err := lease.SaveTopicOffsets(ctx, pipeline.KeepQueryOnlyTableEntries(lease.Topics())); err != nil {
+		if !forgotten && len(lease.TopicOffsets())+len(lease.Routes()) > 0 {
+			if err := errors.Join(lease.SaveTopicOffsets(ctx, nil), lease.SaveRoutes(ctx, nil)); err != nil {
 				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
 			}
 		}

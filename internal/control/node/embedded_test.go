@@ -2,32 +2,37 @@ package node
 
 import (
 	"context"
-	"slices"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/sink"
 )
 
 type topicsLease struct {
 	pipeline.Lease
 
-	topics []string
+	topics []sink.Topic
+	routes map[string]string
 }
 
-func (l *topicsLease) Topics() []string { return l.topics }
+func (l *topicsLease) TopicOffsets() []sink.Topic { return l.topics }
+func (l *topicsLease) Routes() map[string]string  { return l.routes }
 
-func (l *topicsLease) SaveTopicOffsets(_ context.Context, topics []string) error {
+func (l *topicsLease) SaveTopicOffsets(_ context.Context, topics []sink.Topic) error {
 	l.topics = topics
 	return nil
 }
 
-// Otherwise a table whose store was dropped before the restart would never be released, and the
-// pipeline would wait for a rule.
-func TestEmbeddedRestart_RemembersTablesThatOnlyStoresNeed(t *testing.T) {
-	lease := &topicsLease{topics: []string{"+ public.variants", "products 5f2XQw 12,0"}}
+func (l *topicsLease) SaveRoutes(_ context.Context, routes map[string]string) error {
+	l.routes = routes
+	return nil
+}
+
+func TestEmbeddedRestart_ForgetsTopicsOfFormerBroker(t *testing.T) {
+	lease := &topicsLease{topics: []sink.Topic{{Name: "products"}}, routes: map[string]string{"public.products": "products"}}
 
 	err := withStaleOffsetsCleared(func(context.Context, pipeline.Lease) error { return nil })(t.Context(), lease)
-	if want := []string{"+ public.variants"}; err != nil || !slices.Equal(lease.topics, want) {
-		t.Errorf("got %q, %v, want %q", lease.topics, err, want)
+	if err != nil || len(lease.topics) > 0 || len(lease.routes) > 0 {
+		t.Errorf("got %v, %v and %v, want neither offsets nor routes", err, lease.topics, lease.routes)
 	}
 }

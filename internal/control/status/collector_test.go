@@ -106,7 +106,7 @@ func (*singleNode) ConfirmLeadership(context.Context) error { return nil }
 func (n *singleNode) Status() raftstate.Status {
 	shop := raftstate.Pipeline{Name: "shop"}
 	for _, table := range n.shadows {
-		shop.Settled = append(shop.Settled, source.Coverage{Table: table}.AsShadow().WithTableDropped(time.Now(), "1"))
+		shop.Settled = append(shop.Settled, source.Coverage{Table: table}.WithTableDropped(time.Now(), "1").WithDropState(source.DropShadow))
 	}
 	for _, table := range n.covered {
 		shop.Covered = append(shop.Covered, source.Coverage{Table: table})

@@ -129,7 +129,9 @@ func (t *Truncater) truncate(ctx context.Context, run *pipeline.DropRun, due []s
 		}
 
 		switch err := t.publish(ctx, run, c.Table, d, first+int64(i)); {
-		case err == nil, errors.Is(err, route.ErrNeverPublished):
+		case err == nil:
+			changed[c] = c.WithDropState(source.DropSent)
+		case errors.Is(err, route.ErrNeverPublished):
 			changed[c] = c.WithDropState(source.DropSettled)
 		case errors.As(err, new(*sink.RefusedError)):
 			changed[c] = c.WithDropState(source.DropCompacted)

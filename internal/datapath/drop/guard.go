@@ -13,6 +13,8 @@ import (
 // a drop. These last until an operator decides: a restore that fails halfway brings back most
 // tables, and a dropped table's gaps are no longer listed.
 func (t *Truncater) Review(stored, next []source.Coverage) []source.Coverage {
+	now := time.Now()
+	next = withListingTimes(stored, next, now)
 	if !slices.ContainsFunc(next, source.Coverage.AwaitsTruncate) {
 		return next
 	}
@@ -23,7 +25,6 @@ func (t *Truncater) Review(stored, next []source.Coverage) []source.Coverage {
 	}
 	hasGap := tablesWithGuardedGaps(t.cfg.Gaps())
 
-	next = slices.Clone(next)
 	gone := 0
 	for i, c := range next {
 		known, wasDropped := earlier[c.Table]
@@ -38,12 +39,14 @@ func (t *Truncater) Review(stored, next []source.Coverage) []source.Coverage {
 			next[i] = c.WithDropState(source.DropAfterGap)
 		}
 
-		if !wasDropped || time.Since(known.Drop().At) < Wait {
+		isRecent := !wasDropped || now.Sub(known.Drop().At) < Wait
+		if isRecent && hasLasted(c, now) {
 			gone++
 		}
 	}
 
-	if remaining := len(slicesx.WithoutFunc(next, source.Coverage.IsDropped)); gone > remaining {
+	remaining := slicesx.Filter(next, func(c source.Coverage) bool { return !c.IsDropped() && hasLasted(c, now) })
+	if gone > len(remaining) {
 		for i, c := range next {
 			if isJudgedAtEachPoll(c.Drop().State) {
 				next[i] = c.WithDropState(source.DropOfMost)
@@ -51,6 +54,40 @@ func (t *Truncater) Review(stored, next []source.Coverage) []source.Coverage {
 		}
 	}
 	return next
+}
+
+// withListingTimes returns a copy of next in which each entry has its ListedAt. That belongs to the
+// name, because a source builds a new entry for a table that a restore has created again.
+func withListingTimes(stored, next []source.Coverage, now time.Time) []source.Coverage {
+	byName := make(map[string]*source.Coverage, len(stored))
+	for i := range stored {
+		byName[stored[i].Table] = &stored[i]
+	}
+
+	next = slices.Clone(next)
+	for i := range next {
+		c := &next[i]
+		switch known := byName[c.Table]; {
+		case len(stored) == 0: // the tables of the first start may be of any age
+		case known == nil:
+			c.ListedAt = now.Unix()
+		case known.IsDropped() && !c.IsDropped() && !hasLasted(*known, now): // a job's next work table
+			c.ListedAt = now.Unix()
+		default:
+			c.ListedAt = known.ListedAt
+		}
+	}
+	return next
+}
+
+// hasLasted reports whether a table has existed for Wait. Only such tables show whether a database
+// was emptied: a job can create and drop any number of others.
+func hasLasted(c source.Coverage, now time.Time) bool {
+	until := now
+	if c.IsDropped() {
+		until = c.Drop().At
+	}
+	return until.Sub(time.Unix(c.ListedAt, 0)) >= Wait
 }
 
 func isJudgedAtEachPoll(state source.DropState) bool {

@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink"
 )
 
@@ -50,8 +49,7 @@ func (m *topicMonitor) saveChangedOffsets(ctx context.Context) error {
 	m.collectAckedOffsets()
 
 	if len(m.unsaved) > 0 {
-		entries := slicesx.Map(slices.Sorted(maps.Keys(m.unsaved)), func(name string) string { return formatTopic(m.known[name]) })
-		if err := m.lease.UpdateTopicOffsets(ctx, entries); err != nil {
+		if err := m.lease.UpdateTopicOffsets(ctx, m.knownTopics(maps.Keys(m.unsaved))); err != nil {
 			return err
 		}
 		clear(m.unsaved)

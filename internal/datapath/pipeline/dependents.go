@@ -2,13 +2,10 @@ package pipeline
 
 import (
 	"context"
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -65,50 +62,12 @@ type StoreCaptureState interface {
 	SaveQueryOnlyTables(ctx context.Context, tables []string) error
 }
 
-// queryOnlyTablePrefix marks the name of a table that is captured only because a store's query
-// reads it, as in "+ public.brands". These names are saved in Raft in the same list of strings as
-// the topics' offsets (see TopicStateStore), and the prefix tells them apart.
-const queryOnlyTablePrefix = "+ "
-
-func isQueryOnlyTableEntry(text string) bool { return strings.HasPrefix(text, queryOnlyTablePrefix) }
-
-// KeepQueryOnlyTableEntries filters the strings saved in a TopicStateStore. It keeps those that
-// name a table captured only for a store's query, such as "+ public.brands", and drops those about
-// Kafka topics and offsets.
-func KeepQueryOnlyTableEntries(entries []string) []string {
-	return slicesx.Filter(entries, isQueryOnlyTableEntry)
-}
-
-// QueryOnlyTables returns the tables that no rule in the config file lists, but that are captured
-// because the SQL query of a search index or cache reads them. The list comes from Raft.
-func (l *runLease) QueryOnlyTables() []string { return ParseQueryOnlyTables(l.Topics()) }
-
-// ParseQueryOnlyTables parses the strings saved in a TopicStateStore, and returns the tables
-// that are captured only because a store's query reads them.
-func ParseQueryOnlyTables(entries []string) (tables []string) {
-	for _, text := range entries {
-		if table, is := strings.CutPrefix(text, queryOnlyTablePrefix); is {
-			tables = append(tables, table)
-		}
-	}
-	return tables
-}
-
-// SaveQueryOnlyTables replaces the list of tables that are captured only for stores' queries.
+// SaveQueryOnlyTables writes to Raft only if the list has changed.
 func (l *runLease) SaveQueryOnlyTables(ctx context.Context, tables []string) error {
 	if slices.Equal(tables, l.QueryOnlyTables()) {
 		return nil
 	}
-
-	entries := slicesx.WithoutFunc(l.Topics(), isQueryOnlyTableEntry)
-	for _, table := range tables {
-		entries = append(entries, queryOnlyTablePrefix+table)
-	}
-
-	if err := l.SaveTopicOffsets(ctx, entries); err != nil {
-		return fmt.Errorf("saving the list of tables that are captured for stores: %w", err)
-	}
-	return nil
+	return l.Lease.SaveQueryOnlyTables(ctx, tables)
 }
 
 // noopDependencyTracker is the dependency tracker of a pipeline without stores. It does nothing.

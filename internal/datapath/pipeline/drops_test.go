@@ -3,6 +3,7 @@ package pipeline_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -171,6 +172,18 @@ func (w *dropWorld) create(table string) {
 	w.edit(table, func(source.Coverage) source.Coverage { return source.Coverage{Table: table, ID: "new"} })
 }
 
+// add lists new tables.
+func (w *dropWorld) add(tables ...string) {
+	covered := w.memory.CapturedTables()
+	for _, table := range tables {
+		covered = append(covered, source.Coverage{Table: table, ID: table})
+	}
+
+	if err := w.memory.SaveCapturedTables(w.t.Context(), covered, nil); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
 // approve does what the operator's command does, while the pipeline is stopped.
 func (w *dropWorld) approve() {
 	_, _ = w.run.stop()
@@ -208,7 +221,7 @@ func TestDroppedTable_IsTruncatedOnceAfterAnHourDespiteRestarts(t *testing.T) {
 
 		stale := w.memory.CapturedTables()
 		w.sleep(2 * time.Minute)
-		w.expect(1, source.DropSettled)
+		w.expect(1, source.DropSent)
 
 		m := w.truncates()[0]
 		if m.Topic != "items" || m.Table != publicItems || m.Key != nil || string(m.Value) != `{"id":null}` || !m.Dropped ||
@@ -222,7 +235,7 @@ func TestDroppedTable_IsTruncatedOnceAfterAnHourDespiteRestarts(t *testing.T) {
 		}
 		w.restart()
 		w.sleep(2 * time.Hour)
-		w.expect(1, source.DropSettled)
+		w.expect(1, source.DropSent)
 	})
 }
 
@@ -275,6 +288,37 @@ func TestDroppedTable_WaitsForApprovalIfInDoubt(t *testing.T) {
 			},
 			want: source.DropOfMost,
 		},
+		"a restore drops all tables, and creates others": {
+			act: func(w *dropWorld) {
+				w.add("public.a", "public.b", "public.c")
+				dropItems(w)
+				w.vanish(publicLines, source.DropDue)
+				w.create(publicLines)
+			},
+			want: source.DropOfMost,
+		},
+		"a second restore fails": {
+			act: func(w *dropWorld) {
+				for _, table := range []string{publicItems, publicLines} {
+					w.vanish(table, source.DropDue)
+					w.create(table)
+				}
+				dropItems(w)
+				w.vanish(publicLines, source.DropDue)
+				w.create(publicLines)
+			},
+			want: source.DropOfMost,
+		},
+		"most tables are gone, which were created after the first start": {
+			act: func(w *dropWorld) {
+				w.add("public.a")
+				w.sleep(time.Hour)
+				w.vanish("public.a", source.DropDue)
+				dropItems(w)
+				w.create("public.a")
+			},
+			want: source.DropOfMost,
+		},
 		"the table had a gap": {
 			act: func(w *dropWorld) {
 				w.set(func() { w.gaps = gapOf(publicItems) })
@@ -308,7 +352,39 @@ func TestDroppedTable_WaitsForApprovalIfInDoubt(t *testing.T) {
 				w.expect(0, tt.want)
 
 				w.approve()
-				w.expect(1, source.DropSettled)
+				w.expect(1, source.DropSent)
+			})
+		})
+	}
+}
+
+// In each round, the work tables outnumber the lasting ones.
+func TestDroppedTable_WorkTablesNeedNoApproval(t *testing.T) {
+	for name, reusesNames := range map[string]bool{"new names": false, "the same names": true} {
+		t.Run(name, func(t *testing.T) {
+			simulateDrops(t, nil, func(w *dropWorld) {
+				var tables []string
+				for round := range 5 {
+					if round == 0 || !reusesNames {
+						tables = slicesx.Map([]string{"a", "b", "c"}, func(part string) string { return fmt.Sprint("public.import_", part, round) })
+						w.add(tables...)
+					}
+					for _, table := range tables {
+						w.create(table)
+					}
+
+					w.sleep(20 * time.Minute)
+					for _, table := range tables {
+						w.vanish(table, source.DropDue)
+					}
+				}
+
+				w.vanish(publicItems, source.DropDue)
+				w.sleep(70 * time.Minute)
+				if held := slicesx.Filter(w.memory.CapturedTables(), source.Coverage.AwaitsTruncate); len(held) > 0 {
+					t.Fatalf("got %+v, want no truncate held", held)
+				}
+				w.expect(1, source.DropSent)
 			})
 		})
 	}
@@ -329,7 +405,7 @@ func TestDroppedTable_IsTruncatedOnceStreamAndRepairsHaveCaughtUp(t *testing.T) 
 
 		w.set(func() { w.gaps = []source.Gap{routine} })
 		w.sleep(time.Minute)
-		w.expect(1, source.DropSettled)
+		w.expect(1, source.DropSent)
 	})
 }
 

@@ -51,7 +51,9 @@ type fakeCluster struct {
 	ceiling   int64
 	commits   int
 	pairs     []kafkasync.Pair
-	topics    []string
+	topics    []sink.Topic
+	routes    map[string]string
+	queryOnly []string
 	truncated []string
 	rows      map[string]source.RowCount
 	rowWrites int // counts that were written
@@ -193,18 +195,38 @@ func (l *fakeLease) DelayedTopics() []kafkasync.Pair {
 	return slices.Clone(l.c.pairs)
 }
 
-func (l *fakeLease) Topics() []string {
+func (l *fakeLease) TopicOffsets() []sink.Topic {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
 	return l.c.topics
 }
 
-func (l *fakeLease) SaveTopicOffsets(ctx context.Context, topics []string) error {
+func (l *fakeLease) SaveTopicOffsets(ctx context.Context, topics []sink.Topic) error {
 	return l.apply(ctx, "KeepTopics", func() { l.c.topics = topics })
 }
 
-func (l *fakeLease) UpdateTopicOffsets(ctx context.Context, entries []string) error {
-	return l.apply(ctx, "UpdateTopics", func() { l.c.topics = state.UpdateTopicOffsets{Entries: entries}.Merge(l.c.topics) })
+func (l *fakeLease) UpdateTopicOffsets(ctx context.Context, topics []sink.Topic) error {
+	return l.apply(ctx, "UpdateTopics", func() { l.c.topics = state.UpdateTopicOffsets{Topics: topics}.Merge(l.c.topics) })
+}
+
+func (l *fakeLease) Routes() map[string]string {
+	l.c.mu.Lock()
+	defer l.c.mu.Unlock()
+	return l.c.routes
+}
+
+func (l *fakeLease) SaveRoutes(ctx context.Context, topicByTable map[string]string) error {
+	return l.apply(ctx, "KeepRoutes", func() { l.c.routes = topicByTable })
+}
+
+func (l *fakeLease) QueryOnlyTables() []string {
+	l.c.mu.Lock()
+	defer l.c.mu.Unlock()
+	return l.c.queryOnly
+}
+
+func (l *fakeLease) SaveQueryOnlyTables(ctx context.Context, tables []string) error {
+	return l.apply(ctx, "KeepQueryOnly", func() { l.c.queryOnly = tables })
 }
 
 func (l *fakeLease) TruncatedTables() []string {

@@ -53,7 +53,7 @@ func TestDroppedTable_ItsTopicIsForgottenAndMayBeDeleted(t *testing.T) {
 			if !errors.Is(err, errDone) || len(w.lossGaps()) > 0 {
 				t.Errorf("%s: got %v and the gaps %+v, want an undisturbed run", name, err, w.lossGaps())
 			}
-			if got := strings.Join(w.cluster.topics, "\n"); strings.Contains(got, sourcetest.Items) {
+			if got := fmt.Sprint(w.cluster.topics, w.cluster.routes); strings.Contains(got, sourcetest.Items) {
 				t.Errorf("%s: got %q in Raft, want nothing about the dropped table", name, got)
 			}
 		})

@@ -5,11 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"log/slog"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -23,27 +22,29 @@ const (
 	// firstPollTimeout limits the check for lost messages at startup. It is short because nothing
 	// is published until that check ends, and a broker may hang.
 	firstPollTimeout = 2 * time.Second
-	// routePrefix marks a saved string that says which topic a table publishes to, as in ">products
-	// public.products". A Kafka topic name cannot contain ">".
-	routePrefix = ">"
 )
 
 // errTopicsLost stops the pipeline after one of its topics was deleted, recreated or truncated. The
 // restarted pipeline then creates and registers the topics again.
 var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had acknowledged")
 
-// TopicStateStore saves the state of a pipeline's Kafka topics in Raft, as a list of strings. There
-// are three kinds of entries:
-//   - "products TOPIC_ID 120,98" holds a topic's name, ID and acknowledged end offsets.
-//   - ">products public.products" says which topic a table publishes to.
-//   - "+ public.brands" names a table that is captured only because a store's query reads it.
+// TopicStateStore keeps the state of a pipeline's Kafka topics in Raft. A write returns once a quorum
+// has stored it.
 type TopicStateStore interface {
-	// Topics returns the saved entries, whichever node saved them.
-	Topics() []string
-	// SaveTopicOffsets replaces all entries, and returns once a quorum has stored them.
-	SaveTopicOffsets(ctx context.Context, entries []string) error
-	// UpdateTopicOffsets replaces or adds the entries of some topics.
-	UpdateTopicOffsets(ctx context.Context, entries []string) error
+	// TopicOffsets returns each topic's ID and acknowledged end offsets.
+	TopicOffsets() []sink.Topic
+	// SaveTopicOffsets replaces all topics.
+	SaveTopicOffsets(ctx context.Context, topics []sink.Topic) error
+	// UpdateTopicOffsets replaces or adds some topics.
+	UpdateTopicOffsets(ctx context.Context, topics []sink.Topic) error
+
+	// Routes returns the topic of each table, or "" if it has none.
+	Routes() map[string]string
+	SaveRoutes(ctx context.Context, topicByTable map[string]string) error
+
+	// QueryOnlyTables and SaveQueryOnlyTables are those of StoreCaptureState.
+	QueryOnlyTables() []string
+	SaveQueryOnlyTables(ctx context.Context, tables []string) error
 }
 
 // topicMonitor detects two problems: Kafka has lost acknowledged messages, or a table has moved to
@@ -100,13 +101,9 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredS
 		return m
 	}
 
-	for _, text := range lease.Topics() {
-		if route, is := strings.CutPrefix(text, routePrefix); is {
-			topic, table, _ := strings.Cut(route, " ")
-			m.routes[table] = topic
-		} else if t, ok := parseTopic(text); ok {
-			m.known[t.Name] = t
-		}
+	maps.Copy(m.routes, lease.Routes())
+	for _, t := range lease.TopicOffsets() {
+		m.known[t.Name] = t
 	}
 	return m
 }
@@ -329,18 +326,26 @@ func (m *topicMonitor) fetchTopicStates(ctx context.Context, expected map[string
 
 // saveTopicIDsAndOffsets stores the expected state of the topics, and the topic of each table.
 func (m *topicMonitor) saveTopicIDsAndOffsets(ctx context.Context) error {
-	entries := slicesx.Map(slices.Sorted(maps.Keys(m.known)), func(name string) string { return formatTopic(m.known[name]) })
-	routes := m.topicsByTable()
-	for _, table := range slices.Sorted(maps.Keys(routes)) {
-		entries = append(entries, routePrefix+routes[table]+" "+table)
+	if routes := m.topicsByTable(); !maps.Equal(routes, m.lease.Routes()) {
+		if err := m.lease.SaveRoutes(ctx, routes); err != nil {
+			return err
+		}
 	}
-	stored := m.lease.Topics()
-	entries = append(entries, KeepQueryOnlyTableEntries(stored)...)
 
-	if slices.Equal(entries, stored) {
+	topics := m.knownTopics(maps.Keys(m.known))
+	if slices.EqualFunc(topics, m.lease.TopicOffsets(), isSameTopicState) {
 		return nil
 	}
-	return m.lease.SaveTopicOffsets(ctx, entries)
+	return m.lease.SaveTopicOffsets(ctx, topics)
+}
+
+// knownTopics returns the expected state of some topics, sorted by name.
+func (m *topicMonitor) knownTopics(names iter.Seq[string]) []sink.Topic {
+	return slicesx.Map(slices.Sorted(names), func(name string) sink.Topic { return m.known[name] })
+}
+
+func isSameTopicState(a, b sink.Topic) bool {
+	return a.Name == b.Name && a.ID == b.ID && slices.Equal(a.Ends, b.Ends)
 }
 
 // describeMessageLoss compares a topic's last known ID and end offsets (was) with the current ones
@@ -388,29 +393,4 @@ func mergeTopicState(was, is sink.Topic) sink.Topic {
 		ends[p] = max(0, ends[p])
 	}
 	return sink.Topic{Name: is.Name, ID: cmp.Or(is.ID, was.ID), Ends: ends}
-}
-
-// formatTopic returns the stored form of a topic: name, ID and end offsets, separated by spaces.
-func formatTopic(t sink.Topic) string {
-	ends := slicesx.Map(t.Ends, func(end int64) string { return strconv.FormatInt(end, 10) })
-	return t.Name + " " + t.ID + " " + strings.Join(ends, ",")
-}
-
-// parseTopic parses the result of formatTopic. It returns false for any other text.
-func parseTopic(text string) (t sink.Topic, ok bool) {
-	fields := strings.Split(text, " ")
-	if len(fields) != 3 {
-		return t, false
-	}
-
-	t.Name = fields[0]
-	t.ID = fields[1]
-	for end := range strings.SplitSeq(fields[2], ",") {
-		n, err := strconv.ParseInt(end, 10, 64)
-		if err != nil {
-			return t, false
-		}
-		t.Ends = append(t.Ends, n)
-	}
-	return t, true
 }

@@ -186,7 +186,7 @@ func TestTopicMonitor_RetriesFirstCheckSoon(t *testing.T) {
 		w := newTopicLossFixture(&crash{})
 		w.stalls = 2
 
-		var stored []string
+		var stored []sink.Topic
 		_ = w.run(t, func() {
 			w.write(t, 1)
 			w.wait(t, 10*time.Second)
@@ -218,11 +218,6 @@ func TestTopicMonitor_RecordsNoMissedChangesIfTopicIsIntact(t *testing.T) {
 			if run == 50 {
 				w.cluster.topics = nil
 				w.kafka.DropTopic(sourcetest.Items)
-			}
-		},
-		"an unreadable text": func(w *topicLossFixture, run int) {
-			if run == 50 {
-				w.cluster.topics = []string{"items new form of 2030", "lines id x,y", ""}
 			}
 		},
 		"brokers that tell no ids": func(w *topicLossFixture, run int) { w.kafka.Anonymous = run%10 < 5 },
@@ -261,7 +256,7 @@ func TestTopicMonitor_RecordsMissedChangesIfTableGetsAnotherTopic(t *testing.T) 
 		"it is published no longer": {both, onlyLines, false},
 	} {
 		for _, point := range []string{
-			"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after",
+			"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after", "KeepRoutes, before", "KeepRoutes, after",
 		} {
 			t.Run(name+"/"+point, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {

@@ -142,12 +142,12 @@ func (t *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 		changed = true
 		t.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
 		t.selector.ReleaseTopic(covered[i].Table)
-		if t.Shadows.Has(covered[i].Table) {
-			covered[i] = covered[i].AsShadow()
-		}
 		covered[i] = covered[i].WithTableDropped(time.Now(), t.at.Encode())
 
-		if key, proven := gone.Dropped[covered[i].Table]; proven && !covered[i].IsDroppedShadow() {
+		switch key, proven := gone.Dropped[covered[i].Table]; {
+		case t.Shadows.Has(covered[i].Table):
+			covered[i].DropState = source.DropShadow
+		case proven:
 			covered[i] = covered[i].WithDrop(source.Drop{At: time.Now(), State: source.DropDue, PrimaryKey: key})
 		}
 	}

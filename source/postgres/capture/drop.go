@@ -90,6 +90,6 @@ func (pb *Publisher) HasAnyTable(ctx context.Context, dialer *server.Dialer, cov
 	}
 
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool {
-		return inv.findIfStillInPublication(membershipOf(c.ID)) != nil
+		return !c.IsDropped() && inv.findIfStillInPublication(membershipOf(c.ID)) != nil
 	}), nil
 }

@@ -26,7 +26,7 @@ func (tr *Tracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, a
 	complete := make([]source.Coverage, 0, len(after))
 	registered := map[string]bool{}
 	for _, c := range after {
-		if id, taken := renamed[c.Table]; taken && id != c.ID {
+		if id, taken := renamed[c.Table]; taken && (id != c.ID || c.IsDropped()) {
 			// A table was dropped, and another table was renamed to its name. Keep only the renamed
 			// table in the list.
 			continue
@@ -63,7 +63,9 @@ func (tr *Tracker) withoutTopicConflicts(inv *tableInventory, before, after []so
 
 	first := slices.DeleteFunc(tablesWithAssignedTopics(before, inv.hasTable), func(name string) bool { return !inv.hasTable(name) })
 	refused := tr.selector.TablesWithUnusableTopic(append(first, tablesWithAssignedTopics(after, inv.hasTable)...))
-	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
+	return slices.DeleteFunc(after, func(c source.Coverage) bool {
+		return !c.IsDropped() && renamed[c.Table] == c.ID && refused[c.Table] != nil
+	})
 }
 
 // undoRenamesIfOldNameReused handles a table that was renamed in an earlier catalog poll, and whose
@@ -95,7 +97,9 @@ func renamedTables(before, after []source.Coverage) map[string]string {
 	entries := make(map[string]int, len(after))
 
 	for _, c := range before {
-		was[c.ID] = c.Table
+		if !c.IsDropped() {
+			was[c.ID] = c.Table
+		}
 	}
 	for _, c := range after {
 		entries[c.Table]++

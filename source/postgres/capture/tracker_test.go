@@ -99,7 +99,7 @@ func (f *trackerFixture) refreshUntil(t *testing.T, done func() bool) {
 func (f *trackerFixture) covers(names ...string) bool {
 	covered := map[string]bool{}
 	for _, c := range f.memory.CapturedTables() {
-		if _, dropped := c.DroppedAt(); !dropped {
+		if !c.IsDropped() {
 			covered[c.Table] = c.Until == "" && !covered[c.Table]
 		}
 	}
