@@ -11,10 +11,10 @@ import (
 )
 
 // serveCatchUpRequest serves a 'store wait' request. It waits until the live generation reflects
-// the messages now in the topic, and makes the documents searchable. It then acknowledges the
-// request (record.Answer.CatchUp) to the leader.
+// the messages now in the topic, and makes the documents searchable.
 func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Live || answer.CatchUp == 0 || answer.CatchUp == gen.store.caughtUp.Load() {
+	request, isOpen := gen.leader.Open(answer, record.ToCatchUp)
+	if known != answer.Record.Live || !isOpen {
 		return nil
 	}
 
@@ -37,10 +37,7 @@ func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.A
 		}
 	}
 
-	gen.store.caughtUp.Store(answer.CatchUp)
-	// Tell the leader at once that 'store wait' may return. An error can be ignored, because every
-	// later status report repeats this information.
-	_, _ = gen.leader.Poll(ctx)
+	gen.leader.Confirm(ctx, request)
 	return nil
 }
 
@@ -51,15 +48,16 @@ func (gen *generation) serveCatchUpRequest(ctx context.Context, answer *record.A
 // It does not refresh the index: acknowledged writes are durable, and on a busy search engine a
 // refresh may take longer than the shutdown can wait.
 func (gen *generation) drainTopicForShutdown(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if known != answer.Record.Live || answer.Drain == 0 || answer.Drain == gen.store.drained.Load() {
+	request, isOpen := gen.leader.Open(answer, record.ToDrain)
+	if known != answer.Record.Live || !isOpen {
 		return nil
 	}
 	if err := gen.AwaitHandled(ctx); err != nil {
 		return err
 	}
-	gen.store.drained.Store(answer.Drain)
-	_, err := gen.leader.Poll(ctx)
-	return err
+
+	gen.leader.Confirm(ctx, request)
+	return nil
 }
 
 // AwaitHandled waits until the messages that are now in the topic have been handled. If

@@ -36,17 +36,18 @@ func (s *Store) Preview(ctx context.Context, id string) (record.Explanation, err
 // serveExplainRequests answers the leader's 'store explain' requests until ctx ends. It also runs
 // during a pause, because each request comes from an operator.
 func (s *Store) serveExplainRequests(ctx context.Context) {
-	var request record.ExplainRequest
+	var request record.LeaderRequest
 	isNew := func(a *record.Answer) bool {
-		if !a.InCharge || a.Explain == nil || a.Explain.Request == request.Request {
+		latest := a.Requests.Of(record.ToExplain)
+		if !a.InCharge || latest.Explain == nil || latest.ID == request.ID {
 			return false
 		}
-		request = *a.Explain
+		request = latest
 		return true
 	}
 
 	for s.leader.Await(ctx, isNew) == nil {
-		found, err := s.explain(ctx, request)
+		found, err := s.explain(ctx, *request.Explain)
 		if text, _ := json.Marshal(found); len(text) > maxExplanationBytes {
 			found.Omitted = true
 			found.Query, found.Stored = nil, nil
@@ -54,7 +55,7 @@ func (s *Store) serveExplainRequests(ctx context.Context) {
 			found.Detail = record.Truncate(found.Detail, record.MaxErrorBytes)
 		}
 
-		response := &record.ExplainResponse{Request: request.Request, Explanation: found}
+		response := &record.ExplainResponse{Request: request.ID, Explanation: found}
 		if err != nil {
 			response.Fault = record.FaultFor(err)
 			response.Fault.Risk = ""

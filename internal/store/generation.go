@@ -130,6 +130,7 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 		Loader:     gen.loader,
 		Writer:     gen.writer,
 		Leader:     leader,
+		Requests:   leader,
 		Backlog:    gen,
 		Pacers:     s.pacers,
 		Meter:      &s.meter,

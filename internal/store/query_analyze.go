@@ -173,7 +173,8 @@ type analyzer struct {
 func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answer, known *record.Generation) error {
 	s := a.gen.store
 	age := time.Since(a.analyzedAt)
-	awaited := known == answer.Record.Live && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
+	request, isOpen := s.leader.Open(answer, record.ToAnalyze)
+	awaited := known == answer.Record.Live && isOpen
 	settled := known.Trace != nil && s.currentFit().Mismatch == nil && !known.Tenants.AwaitsCensus()
 	if s.cfg.Trace == nil || !awaited && (age < analysisRetryInterval || age < analysisInterval && settled) {
 		return nil
@@ -222,10 +223,7 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 	}
 
 	if awaited {
-		s.analyzed.Store(answer.Analyze)
-		// The error can be ignored, because every later status report also tells the leader that
-		// this analysis is done.
-		_, _ = s.leader.Poll(ctx)
+		s.leader.Confirm(ctx, request)
 	}
 	return nil
 }

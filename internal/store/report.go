@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"reflect"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,7 +26,8 @@ const (
 	loadReportIntervalPerStore = 10 * time.Millisecond
 )
 
-// leaderLink is a store's connection to the cluster's leader. It implements compare.Leader.
+// leaderLink is a store's connection to the cluster's leader. It implements compare.Leader and
+// compare.Requests.
 type leaderLink struct {
 	exchange  func(context.Context, *record.Report) (record.Answer, error) // see Config.Report
 	addStatus func(*record.Report)
@@ -36,6 +38,9 @@ type leaderLink struct {
 	reported  atomic.Pointer[record.Report] // the status in the last successful report
 	clock     source.Clock                  // the leader's
 	wakeTasks wait.Signal                   // wakes Await, and the tasks that run afterReport
+
+	mu     sync.Mutex
+	served record.LeaderRequests // see record.Report.Served
 }
 
 // report adds this process's status to r, sends r to the leader, and keeps the answer.
@@ -90,6 +95,25 @@ func (l *leaderLink) Await(ctx context.Context, met func(*record.Answer) bool) e
 	return nil
 }
 
+func (l *leaderLink) servedRequests() record.LeaderRequests {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.served
+}
+
+func (l *leaderLink) Open(answer *record.Answer, kind record.RequestKind) (_ record.LeaderRequest, isOpen bool) {
+	request := answer.Requests.Of(kind)
+	return request, request.IsOpen(l.servedRequests())
+}
+
+func (l *leaderLink) Confirm(ctx context.Context, request record.LeaderRequest) {
+	l.mu.Lock()
+	l.served = l.served.With(request)
+	l.mu.Unlock()
+
+	_, _ = l.Poll(ctx) // every later report repeats the confirmation
+}
+
 // populateStatusReport adds the store's status in this process to a report.
 func (s *Store) populateStatusReport(r *record.Report) {
 	s.mu.Lock()
@@ -104,9 +128,7 @@ func (s *Store) populateStatusReport(r *record.Report) {
 	r.Reach = *s.reach.Load()
 	r.Ready = s.isReadyLocked() && !r.Reach.HandedOver
 	r.Paused = s.hasPausedLocked()
-	r.Analyzed = s.analyzed.Load()
-	r.CaughtUp = s.caughtUp.Load()
-	r.Drained = s.drained.Load()
+	r.Served = s.leader.servedRequests()
 
 	r.Written = s.written.Load()
 	r.Cost = s.meter.Total()

@@ -84,9 +84,6 @@ type Store struct {
 	leader *leaderLink
 
 	written     atomic.Uint64                       // see record.Report.Written
-	caughtUp    atomic.Int64                        // see record.Report.CaughtUp
-	drained     atomic.Int64                        // see record.Report.Drained
-	analyzed    atomic.Int64                        // see record.Report.Analyzed
 	analysisDue atomic.Int64                        // the next refreshDependencies, in Unix nanoseconds
 	fit         atomic.Pointer[target.Fit]          // see recheckTarget
 	reach       atomic.Pointer[record.Reach]        // see handover

@@ -15,7 +15,7 @@ import (
 // explainCall is the 'store explain' command that a store process is asked to serve. storeState.mu
 // guards it.
 type explainCall struct {
-	request  *record.ExplainRequest // nil if there is none
+	request  record.LeaderRequest // has no ID if there is none
 	response *record.ExplainResponse
 }
 
@@ -24,13 +24,13 @@ func (s *storeState) takeExplanation(r *record.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if c := &s.explain; r.Explained != nil && c.request != nil && r.Explained.Request == c.request.Request {
+	if c := &s.explain; r.Explained != nil && c.request.ID != 0 && r.Explained.Request == c.request.ID {
 		c.response = r.Explained
 	}
 	r.Explained = nil
 }
 
-func (s *storeState) explainRequest() *record.ExplainRequest {
+func (s *storeState) explainRequest() record.LeaderRequest {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.explain.request
@@ -90,12 +90,11 @@ func (l *Leader) askToExplain(ctx context.Context, o api.ExplainDocument) (respo
 
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.explain.request == nil {
+		if h.explain.request.Explain == nil {
 			l.stores.Wake(o.Store) // the report that follows waits for h.mu
-			request.Request = l.stores.Revision(o.Store)
-			h.explain.request = request
+			h.explain.request = record.LeaderRequest{Kind: record.ToExplain, ID: l.stores.Revision(o.Store), Explain: request}
 		}
-		if h.explain.request == request {
+		if h.explain.request.Explain == request {
 			response = h.explain.response
 		}
 		return response != nil, nil
@@ -103,7 +102,7 @@ func (l *Leader) askToExplain(ctx context.Context, o api.ExplainDocument) (respo
 
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.explain.request == request {
+	if h.explain.request.Explain == request {
 		h.explain = explainCall{}
 	}
 	return response

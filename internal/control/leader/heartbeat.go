@@ -82,9 +82,9 @@ func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 
 	// The revision comes first. A request that is made after it was read ends the next long poll.
 	answer.News = l.stores.Revision(name)
-	answer.Explain = l.states.Of(name).explainRequest()
 	answer.Throttled = l.stores.Throttle(m.Name) != nil
 	l.waiter.Exchange(name, r, formerTrace, &answer)
+	answer.Requests = answer.Requests.With(l.states.Of(name).explainRequest())
 
 	addPipelineProgress(ctx, m, &answer, r.Number)
 	if _, age := l.stores.DeferredRows(name, answer.Record.Live); answer.Unpublished >= 0 {

@@ -138,11 +138,8 @@ func (l *Leader) drainStore(ctx context.Context, name string, broker StoppedBrok
 		return errors.New("delay messages are pending, and the store relies on them to repair stale reads")
 	}
 
-	token := l.waiter.AskToDrain(name)
-	err = wait.Until(ctx, func() (bool, error) {
-		live := l.stores.Live(name)
-		return slices.ContainsFunc(live, func(r record.Report) bool { return r.Drained == token }), broker.Err()
-	})
+	request := l.waiter.Ask(name, record.ToDrain)
+	err = wait.Until(ctx, func() (bool, error) { return l.waiter.IsServed(name, request, l.stores.Live(name)...), broker.Err() })
 	if err != nil {
 		return fmt.Errorf("applying the remaining messages: %w", err)
 	}

@@ -43,7 +43,7 @@ type World struct {
 	Loading   time.Duration // the duration of a statement
 	Probing   time.Duration // the same for a statement that reads only keys
 	AfterLoad func()
-	Hurry     atomic.Int64 // see record.Answer.Hurry
+	Hurry     atomic.Int64 // see record.ToHurry
 
 	answer atomic.Pointer[record.Answer]
 	polled wait.Signal
@@ -87,7 +87,7 @@ func (w *World) Report(_ context.Context, report *record.Report) (answer record.
 		Now:      time.Now(),
 		InCharge: true,
 		Seq:      w.Seq,
-		Hurry:    int(w.Hurry.Load()),
+		Requests: record.LeaderRequests{{Kind: record.ToHurry, ID: w.Hurry.Load()}},
 	})
 	if err == nil {
 		err = json.Unmarshal(data, &answer)

@@ -116,8 +116,7 @@ func (s *ScriptedStore) send(e *record.Event) {
 	s.mu.Lock()
 	r := s.report
 	r.Event = e
-	r.CaughtUp = s.answer.CatchUp
-	r.Analyzed = s.answer.Analyze
+	r.Served = s.answer.Requests.With(record.LeaderRequest{Kind: record.ToDrain}) // it applies no message
 	r.Paused = s.answer.Record.IsPaused()
 	r.Generations = map[string]record.Progress{}
 	for _, gen := range s.answer.Record.ActiveGenerations() {
@@ -126,10 +125,6 @@ func (s *ScriptedStore) send(e *record.Event) {
 			Done:      map[int32]int64{0: 1e6, 1: 1e6, 2: 1e6, 3: 1e6},
 			Alias:     s.report.Generations[""].Alias,
 		}
-	}
-	if r.SpotCheck != nil {
-		r.SpotCheck = new(*r.SpotCheck)
-		r.SpotCheck.Request = s.answer.SpotCheck
 	}
 	s.mu.Unlock()
 

@@ -21,13 +21,14 @@ type Config struct {
 	Generation string
 	Target     target.Target
 
-	Loader  *write.Loader
-	Writer  *write.Writer
-	Leader  Leader
-	Backlog Backlog
-	Pacers  *Pacers
-	Meter   *write.Meter
-	Sample  *Sample
+	Loader   *write.Loader
+	Writer   *write.Writer
+	Leader   Leader
+	Requests Requests
+	Backlog  Backlog
+	Pacers   *Pacers
+	Meter    *write.Meter
+	Sample   *Sample
 
 	MayRun func() error // returns why the query must not run
 	// CatchUp returns nil once the store reflects every transaction committed before the call.
@@ -48,6 +49,14 @@ type Leader interface {
 	Poll(ctx context.Context) (*record.Answer, error)
 	// Await blocks until the latest answer meets a condition.
 	Await(ctx context.Context, met func(*record.Answer) bool) error
+}
+
+// Requests knows which of the leader's requests the process has served.
+type Requests interface {
+	// Open returns the answer's request of a kind, and whether it has yet to be served.
+	Open(answer *record.Answer, kind record.RequestKind) (_ record.LeaderRequest, isOpen bool)
+	// Confirm tells the leader that a request is served.
+	Confirm(ctx context.Context, request record.LeaderRequest)
 }
 
 // Backlog is the generation's position in its topic.

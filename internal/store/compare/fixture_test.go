@@ -50,6 +50,7 @@ func (f *fixture) restart() {
 		Loader:     loader,
 		Writer:     write.NewWriter(c, loader),
 		Leader:     f,
+		Requests:   f,
 		Backlog:    f,
 		Pacers:     NewBudgets(f.backgroundShare, 0).NewPacers(record.DefaultReconcileShare),
 		Meter:      c.Meter,
@@ -65,6 +66,12 @@ func (f *fixture) restart() {
 	f.reconciler = NewReconciler(f.cfg)
 	f.verifier = NewVerifier(f.cfg)
 }
+
+func (*fixture) Open(*record.Answer, record.RequestKind) (_ record.LeaderRequest, isOpen bool) {
+	return record.LeaderRequest{}, false
+}
+
+func (*fixture) Confirm(context.Context, record.LeaderRequest) {}
 
 func (f *fixture) AwaitHandled(context.Context) error   { f.barrier(); return nil }
 func (f *fixture) AwaitCommitted(context.Context) error { f.barrier(); return nil }

@@ -65,12 +65,13 @@ func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *r
 	}
 
 	passes := &known.Passes
-	hurried := passes.Requested != nil && answer.Hurry >= passes.CurrentOrNextID()
+	awaited := answer.IsHurried(passes.CurrentOrNextID())
+	hurried := awaited && passes.Requested != nil
 
 	// Start no pass right after the embedded broker has started, so that the changes made during
 	// the downtime are applied at full speed.
 	justStarted := answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinPassPause
-	if justStarted && !passes.Repair && answer.Hurry < passes.CurrentOrNextID() {
+	if justStarted && !passes.Repair && !awaited {
 		return nil
 	}
 

@@ -129,9 +129,8 @@ func (c *SpotChecker) RunDue(ctx context.Context, answer *record.Answer, known *
 		return nil
 	}
 
-	status, _ := c.Status()
-	requested := answer.SpotCheck != 0 && answer.SpotCheck != status.Request
-	awaited := requested && c.isSampleRepresentative()
+	request, isOpen := c.cfg.Requests.Open(answer, record.ToSpotCheck)
+	awaited := isOpen && c.isSampleRepresentative()
 	if !c.suspicious.Swap(false) && !awaited {
 		return c.reportDamage(ctx)
 	}
@@ -149,12 +148,8 @@ func (c *SpotChecker) RunDue(ctx context.Context, answer *record.Answer, known *
 		return err
 	}
 
-	c.mu.Lock()
-	c.status.Request = answer.SpotCheck
-	c.mu.Unlock()
-
-	_, err = c.cfg.Leader.Poll(ctx)
-	return err
+	c.cfg.Requests.Confirm(ctx, request)
+	return nil
 }
 
 // examine finds the sampled documents that the target has lost, and writes them again. Those that

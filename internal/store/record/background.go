@@ -14,8 +14,8 @@ func (p *Passes) runsInBackground() bool {
 	return p.Current != nil && p.Current.IsRoutineDriftCheck()
 }
 
-// SuspendBackgroundPassIfNeeded makes room for another pass, once that is due. hurry is
-// Answer.Hurry.
+// SuspendBackgroundPassIfNeeded makes room for another pass, once that is due. hurry is the
+// ID of the request ToHurry.
 func (p *Passes) SuspendBackgroundPassIfNeeded(now time.Time, hurry int) {
 	if !p.runsInBackground() || p.Requested == nil && p.RegularOnly == nil {
 		return

@@ -26,8 +26,6 @@ type SpotCheck struct {
 	// Inconclusive is set while the checks say nothing about the target: there is no sample yet, or
 	// sampled documents are missing while the store lags too much to be sure.
 	Inconclusive bool `json:"inconclusive,omitempty"`
-	// Request echoes Answer.SpotCheck once the check has ended, and its finding is recorded.
-	Request int64 `json:"request,omitempty"`
 	// Dropped describes the documents that were still missing right after they were written again.
 	// No pass can repair those.
 	Dropped      Finding   `json:"dropped,omitzero"`

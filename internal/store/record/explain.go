@@ -12,14 +12,13 @@ const ExplainTimeout = 15 * time.Second
 
 // ExplainRequest asks the process in charge to compare one document with the query.
 type ExplainRequest struct {
-	Request int64  `json:"request"` // identifies the request
-	ID      string `json:"id"`
-	Repair  bool   `json:"repair,omitempty"`
+	ID     string `json:"id"`
+	Repair bool   `json:"repair,omitempty"`
 }
 
 // ExplainResponse answers an ExplainRequest.
 type ExplainResponse struct {
-	Request     int64            `json:"request"`
+	Request     int64            `json:"request"` // the LeaderRequest.ID
 	Explanation Explanation      `json:"explanation"`
 	Fault       *kafkasync.Fault `json:"fault,omitempty"`
 }

@@ -87,7 +87,7 @@ type Policy struct {
 // PolicyOf returns the current policy for a pass of gen. It may change while the pass runs.
 func (a *Answer) PolicyOf(gen *Generation, pass *Pass) Policy {
 	routine := pass.IsRoutineDriftCheck()
-	hurried := a.Hurry >= pass.ID
+	hurried := a.IsHurried(pass.ID)
 	othersWait := gen.Passes.IsSuspended(pass.Began) || gen.Passes.Regular != "" && gen.Passes.RegularOnly == nil
 	p := Policy{
 		Pace:          PaceStore,

@@ -133,7 +133,8 @@ func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
 		},
 	} {
 		pass := &record.Pass{ID: 1, Request: record.Request{Why: c.why}}
-		if got := (&record.Answer{Now: noon, Hurry: c.hurry}).PolicyOf(&c.gen, pass); got != c.want {
+		answer := record.Answer{Now: noon, Requests: record.LeaderRequests{{Kind: record.ToHurry, ID: int64(c.hurry)}}}
+		if got := answer.PolicyOf(&c.gen, pass); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}

@@ -69,7 +69,7 @@ type Report struct {
 	// check, by the leader's clock. It alone causes no report.
 	SpotCheck   *SpotCheck `json:"spot_check,omitempty"`
 	SpotChecked time.Time  `json:"spot_checked,omitzero"`
-	// Explained answers Answer.Explain. It is sent once.
+	// Explained answers a request ToExplain. It is sent once.
 	Explained *ExplainResponse `json:"explained,omitempty"`
 	// Generations holds the progress of the live generation and of the generation being built, by
 	// Generation.Name.
@@ -78,16 +78,8 @@ type Report struct {
 	// Event is an optional change to the store's state. The leader commits it to Raft before it
 	// answers.
 	Event *Event `json:"event,omitempty"`
-	// CaughtUp acknowledges the leader's request to catch up for a 'store wait' command. The
-	// process copies the request's ID (Answer.CatchUp) here once all messages in Kafka are applied
-	// and the documents are searchable.
-	CaughtUp int64 `json:"caught_up,omitempty"`
-	// Drained acknowledges the leader's request to apply all remaining messages before the embedded
-	// Kafka broker shuts down. The process copies the request's ID (Answer.Drain) here once they
-	// are applied.
-	Drained int64 `json:"drained,omitempty"`
-	// Analyzed echoes Answer.Analyze once this process has analyzed the query again.
-	Analyzed int64 `json:"analyzed,omitempty"`
+	// Served has the last request of each kind that the process has fulfilled.
+	Served LeaderRequests `json:"served,omitempty"`
 	// Number asks the leader to reserve one of the pipeline's message sequence numbers, and to
 	// return it in Answer.Seq. A document's version normally comes from its message. The process
 	// uses the reserved number for writes that have no message, such as repairs.
@@ -224,30 +216,12 @@ type Answer struct {
 	// TouchBackfills are the IDs of the running touch backfills, which republish rows after a
 	// change in another table, such as all products of a renamed brand.
 	TouchBackfills []uint64 `json:"lookups,omitempty"`
-	// CatchUp is the ID of the latest request from a 'store wait' command. A new ID asks the store
-	// to apply all messages that Kafka has, and to make the documents searchable. The store
-	// acknowledges the request in Report.CaughtUp.
-	CatchUp int64 `json:"catch_up,omitempty"`
-	// Drain is the ID of a request that the leader makes before the embedded Kafka broker shuts
-	// down; otherwise it is 0. It asks the store to apply all remaining messages, and then to
-	// return the ID in Report.Drained. The documents need not be searchable yet, or have their
-	// embedding vectors.
-	Drain int64 `json:"drain,omitempty"`
-	// Analyze asks the process to determine again which tables the live generation's query reads.
-	// It holds the request's ID while a 'store wait' command needs that analysis, and is 0
-	// otherwise.
-	Analyze int64 `json:"analyze,omitempty"`
-	// Hurry is the ID of the last pass that a 'store wait' command is waiting for. The process runs
-	// all passes up to that ID at full speed, within a limit for the whole pipeline.
-	Hurry int `json:"hurry,omitempty"`
-	// Explain is the 'store explain' command that is waiting, or nil.
-	Explain *ExplainRequest `json:"explain,omitempty"`
+	// Requests are for the process in charge, which confirms them in Report.Served.
+	Requests LeaderRequests `json:"requests,omitempty"`
 	// Throttled is set while scans must wait.
 	Throttled bool `json:"throttled,omitempty"`
-	// SpotCheck is the ID of the latest request for a spot check, from a 'store wait' command.
-	SpotCheck int64 `json:"spot_check,omitempty"`
-	// News is the revision number on which a process long-polls. The leader changes it whenever one
-	// of the fields Record, CatchUp, Drain and Analyze changes: see api.AllStoresLongPoll.
+	// News is the revision number on which a process long-polls. The leader changes it whenever
+	// Record changes, or it makes a request: see api.AllStoresLongPoll.
 	News int64 `json:"news,omitempty"`
 	// Seq is a message sequence number that the leader has reserved for the store process, if the
 	// process asked for one by setting Report.Number. It is 0 while the pipeline is not streaming.

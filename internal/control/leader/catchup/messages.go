@@ -62,18 +62,18 @@ func (cl *call) isConfigReloadPending(r *record.Report) bool {
 // committed before the call. Each change is then either in Kafka, or covered by a request to
 // compare all documents with the query.
 func (cl *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline) error {
-	token := cl.ask(cl.name, cl.state, &cl.state.analyze) // the process checks the catalog meanwhile
+	analysis := cl.Ask(cl.name, record.ToAnalyze) // the process checks the catalog meanwhile
 	defer func() {
 		cl.state.mu.Lock()
 		defer cl.state.mu.Unlock()
-		cl.state.analyze = 0
+		cl.state.requests = cl.state.requests.With(record.LeaderRequest{Kind: record.ToAnalyze})
 		cl.state.published = time.Now()
 	}()
 
 	if err := cl.awaitLogEnd(ctx, m); err != nil {
 		return err
 	}
-	if err := cl.awaitQueryAnalysis(ctx, token); err != nil {
+	if err := cl.awaitQueryAnalysis(ctx, analysis); err != nil {
 		return err
 	}
 	if err := cl.awaitCensusOfDrops(ctx); err != nil {
@@ -86,13 +86,13 @@ func (cl *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipelin
 }
 
 // awaitQueryAnalysis waits until a store process has analyzed which tables the query reads, in
-// response to requestID. The analysis is needed because the WAL does not show that a view was
+// response to request. The analysis is needed because the WAL does not show that a view was
 // replaced. If the schema has changed, the wait continues until the pipeline tracks the query's new
 // tables and a pass has been requested.
-func (cl *call) awaitQueryAnalysis(ctx context.Context, requestID int64) error {
+func (cl *call) awaitQueryAnalysis(ctx context.Context, request record.LeaderRequest) error {
 	err := cl.pollUntil(ctx, "the analysis of the store's query", func(known *record.Record) (bool, error) {
 		r := cl.stores.Live(cl.name).InCharge(known)
-		return r != nil && (!r.IsSetUp() || r.Analyzed == requestID), nil
+		return r != nil && (!r.IsSetUp() || cl.IsServed(cl.name, request, *r)), nil
 	})
 	if err != nil {
 		return err
@@ -227,10 +227,9 @@ func (cl *call) awaitChangesSearchable(ctx context.Context) error {
 			return err
 		}
 
-		token := cl.ask(cl.name, cl.state, &cl.state.catchUp)
+		request := cl.Ask(cl.name, record.ToCatchUp)
 		err = cl.pollUntil(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func(*record.Record) (bool, error) {
-			live := cl.stores.Live(cl.name)
-			return slices.ContainsFunc(live, func(r record.Report) bool { return r.CaughtUp == token }), nil
+			return cl.IsServed(cl.name, request, cl.stores.Live(cl.name)...), nil
 		})
 		if err != nil {
 			return err

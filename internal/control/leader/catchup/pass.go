@@ -35,7 +35,7 @@ type awaitedPass struct {
 
 // lastAwaitedPassID returns the highest ID of a reconciliation of the live generation that a 'store
 // wait' call has asked for, or 0. Reconciliations up to that ID are expedited (see
-// record.Answer.Hurry). The caller holds shared.mu.
+// record.ToHurry). The caller holds shared.mu.
 func (s *shared) lastAwaitedPassID(liveGeneration *record.Generation) int {
 	last := len(s.awaitedPasses) - 1
 	if last >= 0 && liveGeneration != nil && s.awaitedPasses[last].generation == liveGeneration.Name {
@@ -259,17 +259,9 @@ func (cl *call) awaitSpotCheck(ctx context.Context) error {
 		return nil
 	}
 
-	token := cl.ask(cl.name, cl.state, &cl.state.spotCheck)
+	request := cl.Ask(cl.name, record.ToSpotCheck)
 	return cl.pollUntil(ctx, "a spot check of the target", func(known *record.Record) (bool, error) {
 		r := cl.stores.Live(cl.name).InCharge(known)
-		if r == nil || r.SpotCheck == nil {
-			return r != nil, nil
-		}
-
-		// A concurrent wait may have replaced the request. A higher ID than the latest is from a
-		// former leader, whose clock was ahead.
-		cl.state.mu.Lock()
-		defer cl.state.mu.Unlock()
-		return token <= r.SpotCheck.Request && r.SpotCheck.Request <= cl.state.spotCheck, nil
+		return r != nil && (r.SpotCheck == nil || cl.IsServed(cl.name, request, *r)), nil
 	})
 }

@@ -1,6 +1,7 @@
 package catchup
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -21,8 +22,8 @@ type shared struct {
 	step      string    // what the running phase is waiting for
 	published time.Time // when the first phase last ended
 
-	catchUp, drain, analyze, spotCheck int64 // request IDs: see record.Answer
-	lastRequestID                      int64
+	requests      record.LeaderRequests
+	lastRequestID int64
 
 	traced        time.Time     // when a process last reported tables that may be new
 	listed        time.Time     // when a process last reported new or altered tenants
@@ -40,27 +41,35 @@ func (s *shared) turn() chan struct{} {
 	return s.tokens
 }
 
-// ask sends a request to a store's processes. It stores a new ID in request, which is a field of
-// state, and returns that ID. A process that has finished echoes the ID in its report.
-func (wt *Waiter) ask(name string, state *shared, request *int64) int64 {
+// Ask sends a request to a store's processes.
+func (wt *Waiter) Ask(name string, kind record.RequestKind) record.LeaderRequest {
 	defer wt.stores.Wake(name)
 
+	state := wt.shared.Of(name)
 	state.mu.Lock()
 	defer state.mu.Unlock()
 
 	state.lastRequestID = max(time.Now().UnixNano(), state.lastRequestID+1)
-	*request = state.lastRequestID
-	return *request
+	request := record.LeaderRequest{Kind: kind, ID: state.lastRequestID}
+	state.requests = state.requests.With(request)
+	return request
 }
 
-// AskToDrain asks a store's processes to apply all remaining messages, and returns the request's
-// ID.
-func (wt *Waiter) AskToDrain(name string) int64 {
+// IsServed reports whether one of the reports confirms a request, or a later one that has replaced
+// it. A higher ID than the latest is from a former leader, whose clock was ahead.
+func (wt *Waiter) IsServed(name string, request record.LeaderRequest, reports ...record.Report) bool {
 	state := wt.shared.Of(name)
-	return wt.ask(name, state, &state.drain)
+	state.mu.Lock()
+	latest := max(request.ID, state.requests.Of(request.Kind).ID)
+	state.mu.Unlock()
+
+	return slices.ContainsFunc(reports, func(r record.Report) bool {
+		served := r.Served.Of(request.Kind).ID
+		return request.ID <= served && served <= latest
+	})
 }
 
-// Hurry returns the record.Answer.Hurry of a store's live generation.
+// Hurry returns the ID of the request record.ToHurry for a store's live generation.
 func (wt *Waiter) Hurry(name string, gen *record.Generation) int {
 	state := wt.shared.Of(name)
 	state.mu.Lock()
@@ -82,11 +91,8 @@ func (wt *Waiter) Exchange(name string, r *record.Report, before *source.Trace, 
 		state.listed = time.Now()
 	}
 
-	answer.CatchUp = state.catchUp
-	answer.Drain = state.drain
-	answer.Analyze = state.analyze
-	answer.SpotCheck = state.spotCheck
-	answer.Hurry = state.lastAwaitedPassID(answer.Record.Live)
+	hurry := record.LeaderRequest{Kind: record.ToHurry, ID: int64(state.lastAwaitedPassID(answer.Record.Live))}
+	answer.Requests = state.requests.With(hurry)
 }
 
 // noteTrace notes whether a reported trace may have a replaced table. The caller holds shared.mu.

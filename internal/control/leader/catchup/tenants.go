@@ -18,7 +18,7 @@ func (cl *call) awaitCensusOfDrops(ctx context.Context) error {
 	if known == nil || known.Live == nil || !known.Live.Tenants.HasUnlisted() {
 		return nil
 	}
-	return cl.awaitQueryAnalysis(ctx, cl.ask(cl.name, cl.state, &cl.state.analyze))
+	return cl.awaitQueryAnalysis(ctx, cl.Ask(cl.name, record.ToAnalyze))
 }
 
 // awaitTenantCapture waits until the pipeline knows the tables of the tenants that the last census

@@ -226,9 +226,10 @@ func TestWaitCommand_AbortsPassOnlyIfTheNextRepeatsIt(t *testing.T) {
 
 			answer := w.sendReport(report)
 			aborted := answer.Record.Live.Passes.Current == nil
-			if err != nil || id != test.wantID || answer.Hurry != id || aborted != test.wantAbort {
+			hurried := int(answer.Requests.Of(record.ToHurry).ID)
+			if err != nil || id != test.wantID || hurried != id || aborted != test.wantAbort {
 				t.Fatalf("got pass %d, hurry %d, aborted %t and %v, want pass %d hurried, and aborted %t",
-					id, answer.Hurry, aborted, err, test.wantID, test.wantAbort)
+					id, hurried, aborted, err, test.wantID, test.wantAbort)
 			}
 
 			w.editRecord(startPass)
@@ -256,6 +257,26 @@ func TestWaitCommand_SuspectsReplacedTableOnlyIfBothIdentitiesChange(t *testing.
 
 		if got := !state.traced.IsZero(); got != c.suspects {
 			t.Errorf("after %+v: got a suspicion: %t, want %t", c.before, got, c.suspects)
+		}
+	}
+}
+
+func TestIsServed_CountsLaterRequestOfSameLeader(t *testing.T) {
+	w := newFixture(t)
+	first, second := w.Ask("search", record.ToCatchUp), w.Ask("search", record.ToCatchUp)
+
+	for name, c := range map[string]struct {
+		served record.LeaderRequest
+		want   bool
+	}{
+		"the request":       {first, true},
+		"its replacement":   {second, true},
+		"an earlier one":    {record.LeaderRequest{Kind: first.Kind, ID: first.ID - 1}, false},
+		"a former leader's": {record.LeaderRequest{Kind: first.Kind, ID: second.ID + 1}, false},
+		"another kind":      {record.LeaderRequest{Kind: record.ToDrain, ID: first.ID}, false},
+	} {
+		if got := w.IsServed("search", first, record.Report{Served: record.LeaderRequests{c.served}}); got != c.want {
+			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
 	}
 }
