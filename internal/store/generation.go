@@ -39,7 +39,6 @@ type generation struct {
 	writer     *write.Writer
 	handler    *apply.Handler
 	reconciler *compare.Reconciler
-	verifier   *compare.Verifier
 	sample     *compare.Sample
 	spots      *compare.SpotChecker
 	vectors    *vectorizer
@@ -125,27 +124,27 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 	})
 
 	scanning := &compare.Config{
-		Generation: gen.name,
-		Target:     gen.target,
-		Loader:     gen.loader,
-		Writer:     gen.writer,
-		Leader:     leader,
-		Requests:   leader,
-		Backlog:    gen,
-		Pacers:     s.pacers,
-		Meter:      &s.meter,
-		MayRun:     mayRun,
-		CatchUp:    s.cfg.CatchUp,
-		LossDelay:  checkInterval + time.Second,
-		OnRetry:    func() { s.setLastError(taskKey{"reconcile", gen.name}, nil) },
-		Logger:     s.cfg.Logger,
-		Sample:     gen.sample,
-		Wake:       leader.wakeTasks.Broadcast,
+		Generation:    gen.name,
+		Target:        gen.target,
+		Loader:        gen.loader,
+		Writer:        gen.writer,
+		Leader:        leader,
+		Requests:      leader,
+		Backlog:       gen,
+		Pacers:        s.pacers,
+		Meter:         &s.meter,
+		MayRun:        mayRun,
+		CatchUp:       s.cfg.CatchUp,
+		AwaitMessages: s.cfg.AwaitMessages,
+		LossDelay:     checkInterval + time.Second,
+		OnRetry:       func() { s.setLastError(taskKey{"reconcile", gen.name}, nil) },
+		Logger:        s.cfg.Logger,
+		Sample:        gen.sample,
+		Wake:          leader.wakeTasks.Broadcast,
 	}
 	gen.spots = compare.NewSpotChecker(scanning)
 	scanning.OnMissing = gen.spots.Suspect
 	gen.reconciler = compare.NewReconciler(scanning)
-	gen.verifier = compare.NewVerifier(scanning)
 
 	return gen
 }
@@ -198,7 +197,7 @@ func (gen *generation) backgroundTasks() []task {
 		}},
 		{"analyze", afterReport, false, []step{analyze.refreshDependencies, analyze.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{gen.charged(write.Passes, gen.reconciler.RunDue)}},
-		{"verify", afterReport, false, []step{gen.charged(write.Passes, gen.verifier.RunDue)}},
+		{"verify", afterReport, false, []step{gen.charged(write.Passes, gen.reconciler.RunVerification)}},
 		{"draw", afterReport, false, []step{gen.charged(write.Passes, gen.spots.DrawIfNeeded)}},
 		{"spot check", afterReport, false, []step{gen.charged(write.Passes, gen.spots.RunDue)}},
 		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.serveCatchUpRequest}},
@@ -254,7 +253,7 @@ func (gen *generation) progress() (p record.Progress, err error) {
 
 	p.Done = done
 	p.Documents = gen.documentCount.Load()
-	p.Checked = gen.verifier.Checked()
+	p.Checked = gen.reconciler.Verified()
 	p.PendingVectors = gen.vectors.pendingVectors.Load()
 	p.DocumentCost = gen.loader.DocumentCost()
 	p.Replica = gen.loader.ReplicaUse()

@@ -69,7 +69,9 @@ type Config struct {
 	// call, and the query has been checked for schema changes up to that point: see
 	// api.WaitForStore.
 	CatchUp func(ctx context.Context) error
-	Logger  *slog.Logger
+	// AwaitMessages is the first part of CatchUp: see compare.Config.
+	AwaitMessages func(ctx context.Context, since time.Time) error
+	Logger        *slog.Logger
 }
 
 // Store runs one entry of the config file's stores section.

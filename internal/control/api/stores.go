@@ -205,6 +205,9 @@ type WaitForStore struct {
 	// SkipPass tells the leader not to wait for a pass. A running pass sends this request too, and
 	// sets SkipPass so that it does not wait for itself. The field is not part of the public API.
 	SkipPass bool `json:"skip_pass,omitempty"`
+	// OnlyMessages ends the wait once Kafka has the messages of the commits, whatever else the store
+	// lacks. A verification sets it, together with SkipPass. It is not part of the public API either.
+	OnlyMessages bool `json:"only_messages,omitempty"`
 }
 
 // MaxWait is the longest timeout that a "store wait" request may ask for. It is shorter than the

@@ -11,8 +11,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
-	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -55,10 +53,9 @@ func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	defer l.stores.Lock(name)()
 
 	answer := record.Answer{
-		Now:         time.Now().UTC().Truncate(time.Millisecond),
-		Unpublished: -1,
-		Processes:   len(live),
-		Writes:      live.Writes(),
+		Now:       time.Now().UTC().Truncate(time.Millisecond),
+		Processes: len(live),
+		Writes:    live.Writes(),
 	}
 	addPeerReach(&answer, r, live)
 	formerTrace := l.liveTrace(name)
@@ -87,9 +84,6 @@ func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	answer.Requests = answer.Requests.With(l.states.Of(name).explainRequest())
 
 	addPipelineProgress(ctx, m, &answer, r.Number)
-	if _, age := l.stores.DeferredRows(name, answer.Record.Live); answer.Unpublished >= 0 {
-		answer.Unpublished += age
-	}
 	return answer, nil
 }
 
@@ -147,22 +141,11 @@ func (l *Leader) applyReport(
 	})
 }
 
-// addPipelineProgress adds the pipeline's lag and its running touch backfills to the answer. If
-// reserveSeq is set, it also reserves a message sequence number, from which the store process
-// derives a document version.
+// addPipelineProgress adds the offset of the database's clock to the answer. If reserveSeq is set,
+// it also reserves a message sequence number, from which the store process derives a document
+// version.
 func addPipelineProgress(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, reserveSeq bool) {
 	answer.ClockOffset = m.Status.ClockOffset()
-	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
-		// The store's queries do not see what a replica has yet to apply.
-		own := max(0, time.Duration(now.LagSeconds*float64(time.Second))-now.ReplicaLag)
-		answer.Unpublished = own + m.Dependencies.OldestQueuedChangeAge()
-	}
-
-	for _, j := range m.Backfills.View().Backfills {
-		if j.Kind.CarriesChanges() && j.State == backfill.Running {
-			answer.TouchBackfills = append(answer.TouchBackfills, j.ID)
-		}
-	}
 
 	if out := m.Outlet.Load(); out != nil && reserveSeq {
 		// After an error answer.Seq is 0, so the store process asks again. The pipeline's status

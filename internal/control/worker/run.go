@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
@@ -125,6 +126,11 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 	// Copy the client: it remembers which node answered, so goroutines must not share one.
 	cfg := &r.cfg
 	node, waiter := *r.node, *r.node
+	await := func(ctx context.Context, request api.WaitForStore) error {
+		node := waiter // the tasks of a store may call concurrently
+		_, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", request)
+		return err
+	}
 
 	return store.Config{
 		Cluster:         cfg.Name,
@@ -155,10 +161,9 @@ func (r *storeRunner) storeConfig(one *Store, siblings []string, subscription *s
 		Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 			return one.sendReportToLeader(ctx, &node, r)
 		},
-		CatchUp: func(ctx context.Context) error {
-			node := waiter // the generations of a store may call concurrently
-			_, err := node.Execute(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitForStore{SkipPass: true})
-			return err
+		CatchUp: func(ctx context.Context) error { return await(ctx, api.WaitForStore{SkipPass: true}) },
+		AwaitMessages: func(ctx context.Context, since time.Time) error {
+			return await(ctx, api.WaitForStore{SkipPass: true, OnlyMessages: true, WaitedSeconds: time.Since(since).Seconds()})
 		},
 	}
 }

@@ -1,5 +1,5 @@
 // Package compare finds and repairs the documents of a generation that differ from the query. A
-// Reconciler runs the passes, and a Verifier runs 'store verify'. Both use a scan. A SpotChecker
+// Reconciler runs the passes, which read all documents; a verification is one of them. A SpotChecker
 // reads only a Sample of the documents.
 package compare
 
@@ -33,6 +33,9 @@ type Config struct {
 	MayRun func() error // returns why the query must not run
 	// CatchUp returns nil once the store reflects every transaction committed before the call.
 	CatchUp func(context.Context) error
+	// AwaitMessages is the first part of CatchUp. It returns nil once Kafka has the messages of all
+	// transactions committed before a time.
+	AwaitMessages func(ctx context.Context, since time.Time) error
 	// LossDelay is how long the store's processes need to detect data loss in the target.
 	LossDelay time.Duration
 
@@ -63,8 +66,6 @@ type Requests interface {
 type Backlog interface {
 	// AwaitHandled waits until the messages that are now in the topic have been applied.
 	AwaitHandled(ctx context.Context) error
-	// AwaitCommitted also waits until their offsets are committed.
-	AwaitCommitted(ctx context.Context) error
 	// ReserveVersion returns the version for documents that are loaded after the call.
 	ReserveVersion(ctx context.Context) (int64, error)
 }
@@ -73,7 +74,11 @@ func (c *Config) state() *record.Generation { return c.Leader.CachedState().Stat
 
 func (c *Config) view() target.View { return target.NewView(c.Target.Reader, c.Generation) }
 
-// runScan runs a pass or verification, and returns errScanSuperseded as soon as it is superseded.
+// errScanSuperseded ends a running comparison of the target with the query, because a newer one was
+// requested, or the leader has assigned the work to another process.
+var errScanSuperseded = errors.New("a newer verification or reconciliation pass has replaced this scan")
+
+// runScan runs a pass or a draw, and returns errScanSuperseded as soon as it is superseded.
 // That also interrupts a throttling pause, which can last minutes.
 func runScan(ctx context.Context, leader Leader, run func(context.Context) error, superseded func() bool) error {
 	var watcher sync.WaitGroup

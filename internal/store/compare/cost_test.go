@@ -243,7 +243,7 @@ func TestWeeklyVerification_LosesNoOrphanAndLittleWorkInKills(t *testing.T) {
 		rows := len(r.Rows)
 		r.Record.StartVerification(true, time.Now()).Automatic = true
 
-		task := func(ctx context.Context) error { return r.run(ctx, r.verifier.RunDue) }
+		task := func(ctx context.Context) error { return r.run(ctx, r.reconciler.RunVerification) }
 		r.requireLittleRepeated(r.runWithKills(random, task, func() bool { return !r.Record.Verification.IsRunning() }))
 		if got := r.Record.Verification; got.Checked != int64(rows) || got.Unrepaired() != 0 {
 			t.Errorf("got %+v, want each of %d documents counted once", got, rows)
@@ -255,7 +255,7 @@ func TestWeeklyVerification_LeavesForgottenDeletesToPass(t *testing.T) {
 	withSlowScan(t, []string{"hidden"}, func(r *fixture, random *rand.Rand) {
 		r.Record.StartVerification(true, time.Now()).Automatic = true
 
-		task := func(ctx context.Context) error { return r.run(ctx, r.verifier.RunDue) }
+		task := func(ctx context.Context) error { return r.run(ctx, r.reconciler.RunVerification) }
 		r.runWithKills(random, task, func() bool { return !r.Record.Verification.IsRunning() })
 		r.reconcile()
 		if r.CountDifferences() != 0 {

@@ -12,14 +12,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/write"
 )
 
-// fixture is a reconciler and a verifier in a memtest.World.
+// fixture is a reconciler in a memtest.World.
 type fixture struct {
 	*memtest.World
 
 	t          *testing.T
 	cfg        *Config
 	reconciler *Reconciler
-	verifier   *Verifier
 
 	barrier         func() // is called for each wait for the backlog
 	catchUp         func() error
@@ -45,26 +44,26 @@ func (f *fixture) restart() {
 	loader := write.NewLoader(c, f.World)
 
 	f.cfg = &Config{
-		Generation: c.Generation,
-		Target:     c.Target,
-		Loader:     loader,
-		Writer:     write.NewWriter(c, loader),
-		Leader:     f,
-		Requests:   f,
-		Backlog:    f,
-		Pacers:     NewBudgets(f.backgroundShare, 0).NewPacers(record.DefaultReconcileShare),
-		Meter:      c.Meter,
-		MayRun:     c.MayRun,
-		CatchUp:    func(context.Context) error { return f.catchUp() },
-		LossDelay:  6 * time.Second,
-		OnRetry:    func() {},
-		Logger:     c.Logger,
-		Sample:     sample,
-		OnMissing:  func() {},
-		Wake:       func() {},
+		Generation:    c.Generation,
+		Target:        c.Target,
+		Loader:        loader,
+		Writer:        write.NewWriter(c, loader),
+		Leader:        f,
+		Requests:      f,
+		Backlog:       f,
+		Pacers:        NewBudgets(f.backgroundShare, 0).NewPacers(record.DefaultReconcileShare),
+		Meter:         c.Meter,
+		MayRun:        c.MayRun,
+		CatchUp:       func(context.Context) error { return f.catchUp() },
+		AwaitMessages: func(context.Context, time.Time) error { return nil },
+		LossDelay:     6 * time.Second,
+		OnRetry:       func() {},
+		Logger:        c.Logger,
+		Sample:        sample,
+		OnMissing:     func() {},
+		Wake:          func() {},
 	}
 	f.reconciler = NewReconciler(f.cfg)
-	f.verifier = NewVerifier(f.cfg)
 }
 
 func (*fixture) Open(*record.Answer, record.RequestKind) (_ record.LeaderRequest, isOpen bool) {
@@ -73,8 +72,7 @@ func (*fixture) Open(*record.Answer, record.RequestKind) (_ record.LeaderRequest
 
 func (*fixture) Confirm(context.Context, record.LeaderRequest) {}
 
-func (f *fixture) AwaitHandled(context.Context) error   { f.barrier(); return nil }
-func (f *fixture) AwaitCommitted(context.Context) error { f.barrier(); return nil }
+func (f *fixture) AwaitHandled(context.Context) error { f.barrier(); return nil }
 
 func (f *fixture) ReserveVersion(ctx context.Context) (int64, error) {
 	answer, err := f.Poll(ctx)

@@ -4,7 +4,9 @@ import (
 	"context"
 	"math"
 	"slices"
+	"sync/atomic"
 
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
@@ -20,7 +22,39 @@ type deleteGuard struct {
 	hasWithheld    bool
 	isProbed       bool // the current batch of repairs has called recountRows
 	hasCountedRows bool
+
+	shared *sharedDeletes
+	seen   int64 // the part of shared.total that Deleted includes
 }
+
+// sharedDeletes adds up the deletes of the weekly verification and the pass beside it. Each could
+// otherwise delete half of the documents before the record shows the other's deletes.
+type sharedDeletes struct {
+	turn  wait.Mutex // is held from the guard's decision until the deletes are in total
+	total atomic.Int64
+}
+
+// takeTurn keeps the other pass from deleting, and learns of its deletes so far.
+func (g *deleteGuard) takeTurn() (release func()) {
+	g.shared.turn.Lock()
+
+	if others := g.shared.total.Load() - g.seen; others > 0 {
+		g.Deleted += others
+		g.seen += others
+		g.isCounted = false
+	}
+	return g.shared.turn.Unlock
+}
+
+// addDeletes counts deletes that the guard has allowed.
+func (g *deleteGuard) addDeletes(n int64) {
+	g.Deleted += n
+	g.seen += n
+	g.shared.total.Add(n)
+}
+
+// isGuarded reports whether the delete guard applies to the pass.
+func (p *pass) isGuarded() bool { return !p.cfg.Leader.CachedState().Ephemeral && !p.policy().Approved }
 
 // countNeededError interrupts a repair whose deletes the guard can judge only after a count.
 type countNeededError struct{ count func(context.Context) error }
@@ -49,7 +83,9 @@ func (p *pass) writeWithinDeleteLimit(
 	}
 
 	allowed := true
-	if deletes > 0 && !p.cfg.Leader.CachedState().Ephemeral {
+	isGuarded := deletes > 0 && p.isGuarded()
+	if isGuarded {
+		defer p.guard.takeTurn()()
 		if count := p.neededCount(deletes, inserts); count != nil {
 			return countNeededError{count}
 		}
@@ -78,10 +114,12 @@ func (p *pass) writeWithinDeleteLimit(
 		}
 	}
 
+	if isGuarded {
+		p.guard.addDeletes(deletes)
+	}
 	p.progress.Written += written
 	p.progress.Deleted += deletes
 	p.progress.Dropped += int64(len(drops))
-	p.guard.Deleted += deletes
 	p.guard.documents += inserts - deletes - int64(len(drops))
 	return nil
 }
@@ -99,10 +137,7 @@ func (p *pass) block(d target.Document) {
 func (p *pass) withhold(d *target.Document) {
 	p.progress.Held++
 	p.guard.hasWithheld = p.guard.hasWithheld || !p.tenants.isWithheld(d)
-
-	if len(p.blockedDeletes) < maxSuspects {
-		p.blockedDeletes[d.ID] = true
-	}
+	p.markCounted(d.ID)
 }
 
 // passesDeleteGuard reports whether the deletes stay within the delete guard.

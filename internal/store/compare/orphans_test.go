@@ -46,7 +46,7 @@ func TestOrphans_AreNotDeletedWhileKeyProbeFails(t *testing.T) {
 		},
 		"a verification that repairs": func(r *fixture) func() error {
 			r.Record.StartVerification(true, time.Now())
-			return func() error { return r.run(r.t.Context(), r.verifier.RunDue) }
+			return func() error { return r.run(r.t.Context(), r.reconciler.RunVerification) }
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

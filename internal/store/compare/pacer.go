@@ -69,7 +69,7 @@ type Pacers struct {
 func (b *Budgets) NewPacers(share float64) *Pacers {
 	p := &Pacers{Budgets: b, store: newScanPacer(share)}
 	if b.background != nil {
-		p.routine = &pacer{account: b.background.NewAccount(), burst: backgroundBurst, background: true}
+		p.routine = &pacer{account: b.background.NewAccount(), burst: backgroundBurst, background: true, rechecksAtOnce: true}
 	}
 	return p
 }
@@ -92,7 +92,10 @@ type pacer struct {
 	// background is set for a background pass. Its requests to the target also count against the
 	// time budget; other scans count only their database queries.
 	background bool
-	roundTrip  atomic.Int64 // to the target; see measureRoundTrip
+	// rechecksAtOnce is set if the pauses would leave mismatched documents stale for minutes: see
+	// scan.runRecheckQuery.
+	rechecksAtOnce bool
+	roundTrip      atomic.Int64 // to the target; see measureRoundTrip
 }
 
 // newScanPacer returns a throttle that lets one scan spend the given fraction of the time in

@@ -3,10 +3,9 @@ package compare
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
@@ -14,206 +13,74 @@ import (
 const (
 	// repairInterval is how long a pass collects mismatched documents before it repairs them.
 	repairInterval = 5 * time.Second
-	// saveInterval is how often a pass or a verification saves its position in Raft, so that it can
-	// resume after a restart.
+	// saveInterval is how often a pass saves its position in Raft, so that it can resume after a
+	// restart.
 	saveInterval = time.Minute
+	// maxSuspects is how many mismatched documents a pass collects at most.
+	maxSuspects = 10_000
+	// maxExamples is how many IDs a result lists.
+	maxExamples = 10
 )
 
-// pass compares all documents in the target with the query, and writes every document that differs.
-// Unlike 'store verify', it does not assume that a Kafka message follows when a row changes. See
-// record.Policy for the kinds of passes.
+// pass compares all documents in the target with the query while both change, without a lock or a
+// snapshot. A document that differs is only a suspect, because its message may be in flight. The
+// record.Policy says what the pass does with its suspects.
 type pass struct {
 	scan
 
-	stored   record.Pass // the record when this process started or resumed the pass
-	progress record.PassProgress
-	guard    deleteGuard
-	drift    *record.Drift // includes this pass's findings; nil if there are none
-	audit    audit
-	tenants  tenantGuard
+	stored       record.Pass // the record when this process started or resumed the pass
+	progress     record.PassProgress
+	verification *verification // nil unless the policy Verifies
+	drift        *record.Drift // includes this pass's findings; nil if there are none
+	supersedes   int           // see supersededBy; 0 once the pass has left a difference
+	guard        deleteGuard
+	tenants      tenantGuard
 
 	suspects map[string]comparison // the documents that seemed to differ
+	// outcomes holds the suspects that checkOutcomes compares again, as they were before the repair.
+	outcomes map[string]comparison
 	// oldCopies holds the deletes for those suspects whose new content was refused.
 	oldCopies map[string]target.Document
 	// maybeIntended holds the deletes that await applyIntendedDeletes.
 	maybeIntended map[string]target.Document
-	// blockedDeletes is the set of documents whose deletion the delete guard has blocked, so
-	// that progress.Held counts each only once. It has at most maxSuspects entries.
-	blockedDeletes      map[string]bool
-	repairedAt, savedAt time.Time
-	unthrottled         *pacer
+	// counted is the set of extra documents that the pass has withheld or counted. Reader.List may
+	// return them again. It has at most maxSuspects entries.
+	counted map[string]bool
+
+	repairedAt, savedAt  time.Time
+	unthrottled, scanner *pacer
 }
 
-// Reconciler runs the passes of a generation.
-type Reconciler struct {
-	cfg  *Config
-	pass *pass // nil between passes
-	// suspended is further than the record's copy, which is saved only every saveInterval.
-	suspended *pass
-}
-
-// NewReconciler returns a reconciler; it starts nothing.
-func NewReconciler(cfg *Config) *Reconciler { return &Reconciler{cfg: cfg} }
-
-// RunDue starts the pass that is due, or resumes the current one. For a target that cannot be read
-// back, the leader runs the passes instead.
-func (r *Reconciler) RunDue(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	mayRun := r.cfg.MayRun() == nil // the store reports why not
-	isCompared := known == answer.Record.Live || answer.Record.ReindexAwaitsPass()
-	if !isCompared || r.cfg.Target.Reader == nil || !known.Phase().AllowsPasses() || !mayRun {
-		return nil
-	}
-
-	passes := &known.Passes
-	awaited := answer.IsHurried(passes.CurrentOrNextID())
-	hurried := awaited && passes.Requested != nil
-
-	// Start no pass right after the embedded broker has started, so that the changes made during
-	// the downtime are applied at full speed.
-	justStarted := answer.Now.Sub(answer.Record.BrokerSince).Abs() < record.MinPassPause
-	if justStarted && !passes.Repair && !awaited {
-		return nil
-	}
-
-	background := passes.Current == nil && !hurried && !passes.IsDue(answer.Now)
-	if background && (!passes.NeedsOnlySomeTenants() || !r.mayStartBackgroundPass(ctx, answer)) {
-		return nil
-	}
-
-	err := r.startOrResumePass(ctx, passes, background)
-	if err != nil && !errors.Is(err, errScanSuperseded) {
-		return fmt.Errorf("reconciling: %w", err)
-	}
-
-	if p := r.pass; p != nil && p.isSuspended() {
-		r.suspended = p
-	}
-	r.pass = nil
-	return nil
-}
-
-// mayStartBackgroundPass reports whether a background pass is due and fits into the store's share
-// of database time. It may sleep briefly, to stagger the starts of a pipeline's stores. A store
-// that has recently repaired stale documents is exempt from that share, and does not sleep.
-func (r *Reconciler) mayStartBackgroundPass(ctx context.Context, answer *record.Answer) bool {
-	pace := r.cfg.Pacers.routine
-	if pace == nil || !answer.Record.IsBackgroundPassDue(answer.Now) {
-		return false
-	}
-	return answer.Record.Live.RepairedStaleDocsRecently(answer.Now) || pace.account.Pause(0) == 0 && r.cfg.Pacers.staggerScanStart(ctx)
-}
-
-func (r *Reconciler) startOrResumePass(ctx context.Context, passes *record.Passes, background bool) error {
-	if current := passes.Current; current != nil && current.IsRoutineDriftCheck() && r.cfg.Pacers.routine == nil {
-		// Background passes were switched off while this one was running.
-		abort := &record.PassEvent{
-			ID:       current.ID,
-			Began:    current.Began,
-			Progress: &current.PassProgress,
-			Ended:    true,
-			Aborted:  true,
-		}
-		return r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: abort})
-	}
-
-	if passes.Current == nil || r.pass == nil || r.pass.isAbortedOrReassigned() {
-		if err := r.begin(ctx, passes, background); err != nil {
-			return err
-		}
-	}
-
-	return runScan(ctx, r.cfg.Leader, r.pass.run, r.pass.isAbortedOrReassigned)
-}
-
-// begin takes up the current pass in this process, or starts the next one.
-func (r *Reconciler) begin(ctx context.Context, passes *record.Passes, background bool) error {
-	r.pass = nil
-	if p := r.suspended; p != nil && background && passes.IsSuspended(p.stored.Began) {
-		return r.resumeSuspended(ctx, passes)
-	}
-
-	began := time.Now()
-	count, err := r.cfg.Target.Reader.Count(ctx, r.cfg.Generation)
-	if err != nil {
-		return err
-	}
-	counting := time.Since(began)
-
-	if passes.Current == nil {
-		start := &record.PassEvent{ID: passes.CurrentOrNextID(), Documents: count, Background: background}
-		if passes, err = r.start(ctx, start); err != nil {
-			return err
-		}
-	}
-
-	r.pass = newPass(r.cfg, passes, count)
-	r.pass.recordTimeSpentOnTarget(time.Now().Add(-counting), 0)
-	return nil
-}
-
-// resumeSuspended continues the background pass where this process has left it. It does not count
-// the target again, which could use up the pass's share each time.
-func (r *Reconciler) resumeSuspended(ctx context.Context, passes *record.Passes) error {
-	passes, err := r.start(ctx, &record.PassEvent{ID: passes.CurrentOrNextID(), Background: true})
-	if err != nil {
-		return err
-	}
-
-	p := r.suspended
-	if !passes.Current.Began.Equal(p.stored.Began) { // the next call takes up the other pass
-		return errScanSuperseded
-	}
-
-	p.stored.ID = passes.Current.ID
-	p.guard.DeleteGuard = passes.Guard
-	p.guard.Deleted += max(0, p.progress.Deleted-passes.Current.Deleted)
-	r.pass = p
-	r.suspended = nil
-	return nil
-}
-
-// start asks the leader to start a pass, and returns the state in which one is running.
-func (r *Reconciler) start(ctx context.Context, e *record.PassEvent) (*record.Passes, error) {
-	if err := r.cfg.Leader.Send(ctx, record.Event{Generation: r.cfg.Generation, Pass: e}); err != nil {
-		return nil, err
-	}
-
-	passes := &r.cfg.state().Passes
-	if passes.Current == nil { // another pass has become due
-		return nil, errScanSuperseded
-	}
-	return passes, nil
-}
-
-func newPass(cfg *Config, passes *record.Passes, count int64) *pass {
-	current := passes.Current
+// newPass takes up a pass in this process. count is the number of documents in the target.
+func (r *Reconciler) newPass(stored *record.Pass, guard record.DeleteGuard, count int64) *pass {
 	now := time.Now()
 	p := &pass{
-		scan:           scan{cfg: cfg.withScope(current.TenantScope), scope: current.TenantScope, at: current.ScanPosition},
-		stored:         *current,
-		progress:       current.PassProgress,
-		guard:          deleteGuard{DeleteGuard: passes.Guard, documents: count},
-		audit:          newAudit(cfg.Leader.CachedState().Record.Verification, current),
-		suspects:       map[string]comparison{},
-		oldCopies:      map[string]target.Document{},
-		maybeIntended:  map[string]target.Document{},
-		blockedDeletes: map[string]bool{},
-		repairedAt:     now,
-		savedAt:        now,
-		unthrottled:    newScanPacer(1),
+		scan:          scan{cfg: r.cfg.withScope(stored.TenantScope), scope: stored.TenantScope, at: stored.ScanPosition},
+		stored:        *stored,
+		progress:      stored.PassProgress,
+		guard:         deleteGuard{DeleteGuard: guard, documents: count, shared: &r.deletes, seen: r.deletes.total.Load()},
+		suspects:      map[string]comparison{},
+		outcomes:      map[string]comparison{},
+		oldCopies:     map[string]target.Document{},
+		maybeIntended: map[string]target.Document{},
+		counted:       map[string]bool{},
+		repairedAt:    now,
+		savedAt:       now,
+		unthrottled:   newScanPacer(1),
+		scanner:       &pacer{account: pace.NewAccount(pace.ScanShare), rechecksAtOnce: true},
 	}
 
 	p.guard.Peak = max(p.guard.Peak, count)
 	p.pacer = p.currentPacer
-	if current.IsRoutineDriftCheck() {
-		p.givesWay = p.isSuspended
-	}
-	p.work.Store(int64(current.Work))
+	p.work.Store(int64(stored.Work))
 	p.replica.mayWait = func() bool { return p.policy().AwaitsReplica }
 	return p
 }
 
 func (p *pass) policy() record.Policy {
+	if p.verification != nil {
+		return p.verification.request.Policy()
+	}
 	return p.cfg.Leader.CachedState().PolicyOf(p.cfg.state(), &p.stored)
 }
 
@@ -226,17 +93,24 @@ func (p *pass) currentPacer() *pacer {
 		return pacers.waits
 	case record.PaceBackground:
 		return pacers.routine
+	case record.PaceScan:
+		return p.scanner
+	case record.PaceFull:
+		return p.unthrottled
 	case record.PaceStore:
 	}
 	return pacers.store
 }
 
 // isAbortedOrReassigned reports whether this process must stop the pass, because the leader has
-// aborted it or has assigned the store's singleton tasks to another process.
+// aborted or replaced it, or has assigned the store's singleton tasks to another process.
 func (p *pass) isAbortedOrReassigned() bool {
 	answer := p.cfg.Leader.CachedState()
-	passes := &answer.StateOf(p.cfg.Generation).Passes
+	if v := answer.Record.Verification; p.verification != nil {
+		return !answer.InCharge || !v.IsRunning() || v.ID != p.stored.ID
+	}
 
+	passes := &answer.StateOf(p.cfg.Generation).Passes
 	isCurrent := passes.Current != nil && passes.Current.ID == p.stored.ID && passes.Current.Began.Equal(p.stored.Began)
 	return !answer.InCharge || !isCurrent && !passes.IsSuspended(p.stored.Began)
 }
@@ -273,10 +147,19 @@ func (p *pass) run(ctx context.Context) error {
 		return err
 	}
 
-	if r := &p.progress; r.Written+r.Deleted+r.Dropped > 0 {
+	p.logEnd(ctx)
+	return p.saveProgress(ctx, true)
+}
+
+func (p *pass) logEnd(ctx context.Context) {
+	switch r := &p.progress; {
+	case p.verification != nil:
+		found := &p.verification.saved.Counts
+		p.cfg.Logger.InfoContext(ctx, "the store was verified",
+			"checked", r.Checked, "missing", found.Missing, "different", found.Different, "extra", found.Extra, "repaired", found.Repaired)
+	case r.Written+r.Deleted+r.Dropped > 0:
 		p.cfg.Logger.DebugContext(ctx, "a reconciliation pass has ended", "checked", r.Checked, "written", r.Written, "deleted", r.Deleted)
 	}
-	return p.saveProgress(ctx, true)
 }
 
 // compareAll repairs the documents of the table's rows, and then deletes those without a row.
@@ -306,7 +189,12 @@ func (p *pass) repairAndSaveIfDue(ctx context.Context) error {
 	if p.isAbortedOrReassigned() {
 		return errScanSuperseded
 	}
-	if len(p.suspects) < maxSuspects && time.Since(p.repairedAt) < repairInterval {
+
+	interval := repairInterval
+	if p.policy().Verifies { // each round costs two catch-ups
+		interval = saveInterval
+	}
+	if len(p.suspects) < maxSuspects && time.Since(p.repairedAt) < interval {
 		return nil
 	}
 
@@ -323,32 +211,54 @@ func (p *pass) collectMismatches(ctx context.Context, pairs map[string]compariso
 		return err
 	}
 
-	listed := p.cfg.state().Rejections() // retryRejectedDocuments handles these
+	policy := p.policy()
+	listed := p.cfg.state().Rejections()
 	for id, one := range pairs {
 		if one.want.exists {
 			p.progress.Checked++
 		}
 
-		// Background reconciliation ignores documents that other programs have written; the weekly
-		// verification handles them. The exception is a target with a Watcher, to which only this
-		// store is meant to write.
-		leave := one.changedByOtherProgram() && p.policy().Routine && p.cfg.Target.Watcher == nil
-		if _, isRejected := listed[id]; one.want != one.got && !isRejected {
-			repairs := !p.blockedDeletes[id] && !leave
-			p.audit.add(id, one, repairs)
-			if repairs {
-				p.suspects[id] = one
-			}
+		// Background passes leave what other programs have written to the weekly verification. The
+		// exception is a target with a Watcher, to which only this store is meant to write.
+		isLeftAlone := one.changedByOtherProgram() && policy.Routine && p.cfg.Target.Watcher == nil
+
+		switch _, isRejected := listed[id]; {
+		case one.want == one.got:
+		case isRejected && !policy.Verifies: // the store retries these anyway
+		case isLeftAlone, p.counted[id]:
+			p.supersedes = 0
+		default:
+			p.suspects[id] = one
 		}
+	}
+
+	if p.verification != nil {
+		p.verification.checked.Store(p.progress.Checked)
 	}
 	return nil
 }
 
+// markCounted keeps an extra document from being a suspect again.
+func (p *pass) markCounted(id string) {
+	if len(p.counted) < maxSuspects {
+		p.counted[id] = true
+	}
+}
+
 func (p *pass) saveProgress(ctx context.Context, ended bool) error {
-	if err := p.audit.checkRepairs(ctx, &p.scan); err != nil {
-		return err
+	event := p.passEvent
+	if p.verification != nil {
+		event = p.verificationEvent
 	}
 
+	if err := p.cfg.Leader.Send(ctx, event(ended)); err != nil {
+		return err
+	}
+	p.savedAt = time.Now()
+	return nil
+}
+
+func (p *pass) passEvent(ended bool) record.Event {
 	progress := p.progress
 	progress.ScanPosition = p.at
 	progress.Work = time.Duration(p.work.Load())
@@ -359,12 +269,7 @@ func (p *pass) saveProgress(ctx context.Context, ended bool) error {
 	event := &record.PassEvent{ID: p.stored.ID, Began: p.stored.Began, Progress: &progress, Ended: ended}
 	e := record.Event{Generation: p.cfg.Generation, Pass: event, Drift: p.drift}
 	if ended {
-		e.Supersedes = p.audit.verification
+		e.Supersedes = p.supersedes
 	}
-
-	err := p.cfg.Leader.Send(ctx, e)
-	if err == nil {
-		p.savedAt = time.Now()
-	}
-	return err
+	return e
 }

@@ -34,7 +34,7 @@ func (f *fixture) reconcile() record.Pass {
 func (f *fixture) verify(repair bool) record.Counts {
 	f.t.Helper()
 	f.Record.StartVerification(repair, time.Now())
-	if err := f.run(f.t.Context(), f.verifier.RunDue); err != nil {
+	if err := f.run(f.t.Context(), f.reconciler.RunVerification); err != nil {
 		f.t.Fatal(err)
 	}
 	return f.Record.Verification.Counts

@@ -9,15 +9,28 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 )
 
-// recheckAndRepairMismatches reloads the documents that seemed to differ, and writes those that
-// still differ.
+// recheckAndRepairMismatches settles the suspects, as the policy says.
 func (p *pass) recheckAndRepairMismatches(ctx context.Context) (err error) {
+	policy := p.policy()
+	if policy.Verifies {
+		if err := p.countDifferences(ctx); err != nil {
+			return err
+		}
+	}
+	if policy.ReadOnly {
+		clear(p.suspects)
+	}
+	if policy.Verifies || p.supersedes != 0 {
+		maps.Copy(p.outcomes, p.suspects)
+	}
+
 	var found drift
-	if p.policy().Routine && len(p.suspects) > 0 {
+	if policy.Routine && len(p.suspects) > 0 {
 		if found, err = p.confirmDrift(ctx); err != nil {
 			return err
 		}
@@ -35,6 +48,10 @@ func (p *pass) recheckAndRepairMismatches(ctx context.Context) (err error) {
 	if err := p.removeOldCopies(ctx); err != nil {
 		return err
 	}
+
+	if err := p.checkOutcomes(ctx); err != nil {
+		return err
+	}
 	if err := p.recordDrift(ctx, found); err != nil {
 		return err
 	}
@@ -43,6 +60,38 @@ func (p *pass) recheckAndRepairMismatches(ctx context.Context) (err error) {
 		p.savedAt = time.Time{}
 	}
 	p.repairedAt = time.Now()
+	return nil
+}
+
+// supersededBy returns the ID of a verification whose differences are gone if a pass leaves none, or
+// 0. This process must see every document of that pass.
+func supersededBy(pass *record.Pass, v *record.Verification) int {
+	if v.Unrepaired() <= 0 || pass.ScanPosition != (record.ScanPosition{}) || pass.Only != nil || pass.OnlyMissing {
+		return 0
+	}
+	return v.ID
+}
+
+// checkOutcomes compares the documents again, because a repair can be withheld or have no effect. If
+// both its row and the document have changed meanwhile, a document is merely busy.
+func (p *pass) checkOutcomes(ctx context.Context) error {
+	now, err := p.compareAgain(ctx, p.outcomes)
+	if err != nil {
+		return err
+	}
+
+	for id, one := range now {
+		before := p.outcomes[id]
+		isBusy := one.got != before.got && one.want != before.want
+
+		switch isRepaired := one.want == one.got; {
+		case isRepaired && p.verification != nil:
+			p.verification.saved.Repaired++
+		case !isRepaired && !isBusy:
+			p.supersedes = 0
+		}
+	}
+	clear(p.outcomes)
 	return nil
 }
 
@@ -83,6 +132,16 @@ func (p *pass) unwantedSuspects() []string {
 func (p *pass) removeOldCopies(ctx context.Context) error {
 	if len(p.oldCopies) == 0 {
 		return nil
+	}
+
+	// An operator's repair approves only the deletes that the status has shown. Otherwise it would let
+	// a broken mapping empty the target.
+	if p.policy().Approved && p.cfg.state().Passes.DeletesAwaitingApproval() == 0 {
+		err := p.cfg.Leader.Send(ctx, record.Event{Generation: p.cfg.Generation, RequestPass: record.WhyOldCopies})
+		if err == nil {
+			clear(p.oldCopies)
+		}
+		return err
 	}
 
 	ids := slices.Sorted(maps.Keys(p.oldCopies))

@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// scan compares all documents in a target with the store's query, for 'store verify' or for
-// reconciliation. It first pages through the table, to find the documents that are missing, stale
+// scan compares all documents in a target with the store's query, for a pass.
+// It first pages through the table, to find the documents that are missing, stale
 // or filtered out. It then lists the IDs in the target, to find documents without a row. The table
 // and the target therefore need no common sort order. After an error, a scan resumes at its
 // position.
@@ -86,10 +86,10 @@ func (s *scan) runThrottledQuery(ctx context.Context, step scanQuery) error {
 }
 
 // runRecheckQuery runs a query that reloads a few mismatched documents. It is throttled like the
-// rest of the scan, except in a background pass, whose pauses would leave the documents stale for
-// minutes. There the query runs at once, and lengthens the next pause instead.
+// rest of the scan, except in a background pass and the weekly verification. There the query runs at
+// once, and lengthens the next pause instead.
 func (s *scan) runRecheckQuery(ctx context.Context, query scanQuery) error {
-	if !s.pacer().background {
+	if !s.pacer().rechecksAtOnce {
 		return s.runThrottledQuery(ctx, query)
 	}
 	took, err := s.pacer().run(ctx, query)

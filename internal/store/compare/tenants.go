@@ -75,7 +75,7 @@ func (p *pass) learnOfDrops(ctx context.Context, unwanted []string) {
 // guardTenants decides for each tenant with unwanted documents whether their deletes are withheld.
 func (p *pass) guardTenants(ctx context.Context, unwanted []string) error {
 	g := &p.tenants
-	if p.cfg.Loader.Tenants() == nil || p.cfg.Leader.CachedState().Ephemeral {
+	if p.cfg.Loader.Tenants() == nil || !p.isGuarded() {
 		return nil
 	}
 	if g.deletes == nil {

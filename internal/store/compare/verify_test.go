@@ -1,19 +1,23 @@
 package compare
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/dev/memtest"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 func (f *fixture) verifyWeekly() record.Counts {
 	f.t.Helper()
 	wait.For(f.t.Context(), 8*24*time.Hour)
 	f.Record.StartVerificationIfDue(time.Now())
-	if err := f.run(f.t.Context(), f.verifier.RunDue); err != nil {
+	if err := f.run(f.t.Context(), f.reconciler.RunVerification); err != nil {
 		f.t.Fatal(err)
 	}
 	return f.Record.Verification.Counts
@@ -73,7 +77,7 @@ func TestWeeklyVerification_YieldsToRequestedOneDuringPause(t *testing.T) {
 
 		began := time.Now()
 		ended := make(chan error)
-		go func() { ended <- r.run(t.Context(), r.verifier.RunDue) }()
+		go func() { ended <- r.run(t.Context(), r.reconciler.RunVerification) }()
 		wait.For(t.Context(), 5*time.Second)
 
 		r.Mu.Lock()
@@ -85,6 +89,71 @@ func TestWeeklyVerification_YieldsToRequestedOneDuringPause(t *testing.T) {
 
 		if err := <-ended; err != nil || time.Since(began) != 5*time.Second {
 			t.Errorf("got %v after %s, want the end at the request, after 5s", err, time.Since(began))
+		}
+	})
+}
+
+func TestVerification_DoesNotWaitBehindSlowPass(t *testing.T) {
+	withFixture(t, 10*write.MaxKeys, func(t *testing.T, r *fixture) {
+		r.Loading = time.Second // a page of the pass and its pause take 20 s
+		r.SetRows(10*write.MaxKeys-1, 10*write.MaxKeys, "new")
+		r.Record.Live.RequestFullPass("a test", source.Commit{})
+
+		ended := make(chan error)
+		go func() { ended <- r.run(t.Context(), r.reconciler.RunDue) }()
+		wait.For(t.Context(), 5*time.Second)
+
+		r.Mu.Lock()
+		r.Record.StartVerification(false, time.Now())
+		r.Mu.Unlock()
+		err := r.run(t.Context(), r.reconciler.RunVerification)
+
+		known := r.CachedState().Record
+		if err != nil || known.Verification.Different != 1 || known.Live.Passes.Current == nil {
+			t.Errorf("got %+v, %+v and %v, want one difference while the pass still runs", known.Verification, known.Live.Passes, err)
+		}
+		if err := <-ended; err != nil || r.CountDifferences() != 0 {
+			t.Errorf("got %v and %d differences after the pass, want none", err, r.CountDifferences())
+		}
+	})
+}
+
+func TestVerification_CountsNoChangeInFlight(t *testing.T) {
+	withFixture(t, 10, func(t *testing.T, r *fixture) {
+		r.SetRows(0, 2, "new") // only the first has a message
+
+		timeouts := 0
+		r.cfg.AwaitMessages = func(context.Context, time.Time) error {
+			if timeouts < 3 {
+				timeouts++
+				return errors.New("the pipeline lags")
+			}
+			r.deliverMessage(0)
+			return nil
+		}
+
+		if got := r.verify(false); got.Differences() != 1 || got.Examples[0] != memtest.Key(1) {
+			t.Errorf("got %+v, want only the document without a message", got)
+		}
+	})
+}
+
+// The pass begins before the verification's deletes, so its copy of the record lacks them.
+func TestDeleteGuard_AddsUpWeeklyVerificationAndPassBesideIt(t *testing.T) {
+	const rows = 1000
+	withFixture(t, rows, func(t *testing.T, r *fixture) {
+		r.Record.Live.RequestFullPass("a test", source.Commit{})
+		r.barrier = func() {
+			r.barrier = func() {}
+
+			r.SetRows(0, rows*2/5, "hidden")
+			r.verifyWeekly()
+			r.SetRows(rows*2/5, rows*4/5, "hidden")
+		}
+
+		got := r.reconcile()
+		if left := len(r.ExistingIDs()); left != rows*3/5 || got.Held != rows*2/5 || r.Record.Live.Passes.Guard.Deleted != rows*2/5 {
+			t.Errorf("got %d documents, %+v and %+v, want the deletes of the pass withheld", left, got, r.Record.Live.Passes.Guard)
 		}
 	})
 }

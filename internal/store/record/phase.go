@@ -63,6 +63,8 @@ const (
 	PaceStore                  // the store's reconcile_share
 	PaceWait                   // full speed, up to a limit for the pipeline's 'store wait' calls
 	PaceRepair                 // the pipeline's backfill_rate
+	PaceScan                   // pace.ScanShare, for this pass alone
+	PaceFull                   // no limit
 )
 
 // Policy says how a pass runs. It follows from why the pass was started:
@@ -73,6 +75,8 @@ const (
 //     documents, they run as fast as the others for an hour.
 //   - A repair pass follows an unclean restart. It runs at the pace of a load, and so does any pass
 //     that missing or rejected documents wait for.
+//   - A verification runs weekly, or for 'store verify'. It runs beside the other passes, and has
+//     its own place in the record, so neither waits for the other.
 type Policy struct {
 	Pace Pace
 	// Routine is set if no difference is expected. The pass reports one as drift, and leaves alone
@@ -82,6 +86,24 @@ type Policy struct {
 	AwaitsWrites bool
 	// AwaitsReplica is set if the pass waits for a lagging read replica, and spares the primary.
 	AwaitsReplica bool
+
+	// Verifies is set if the pass counts the differences, also those of rejected documents and of
+	// other programs. It counts and repairs only those that no change in flight explains.
+	Verifies bool
+	// ReadOnly is set if the pass writes nothing.
+	ReadOnly bool
+	// Approved is set if an operator has ordered the repairs, which lifts the delete guard.
+	Approved bool
+}
+
+// Policy returns the policy of the pass that carries out a verification.
+func (v *Verification) Policy() Policy {
+	p := Policy{Pace: PaceFull, Verifies: true, ReadOnly: !v.Repair, Approved: v.Repair && !v.Automatic}
+	if v.Automatic { // nobody waits for the result
+		p.Pace = PaceScan
+		p.AwaitsReplica = true
+	}
+	return p
 }
 
 // PolicyOf returns the current policy for a pass of gen. It may change while the pass runs.

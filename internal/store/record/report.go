@@ -208,14 +208,8 @@ type Answer struct {
 	// Server tells that server from its disk clones: see source.Server. It is "" while
 	// the pipeline is not streaming.
 	Server string `json:"server,omitempty"`
-	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the
-	// pipeline is not streaming.
-	Unpublished time.Duration `json:"unpublished"`
 	// ClockOffset is how far the database's clock is ahead of the leader's.
 	ClockOffset time.Duration `json:"clock_offset,omitempty"`
-	// TouchBackfills are the IDs of the running touch backfills, which republish rows after a
-	// change in another table, such as all products of a renamed brand.
-	TouchBackfills []uint64 `json:"lookups,omitempty"`
 	// Requests are for the process in charge, which confirms them in Report.Served.
 	Requests LeaderRequests `json:"requests,omitempty"`
 	// Throttled is set while scans must wait.

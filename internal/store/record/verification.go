@@ -29,7 +29,9 @@ type VerificationProgress struct {
 	ID int `json:"id"`
 	ScanPosition
 	Counts
-	// Documents is the target's count from before the first delete; 0 until then.
+	// Deleted counts the deletes that the DeleteGuard has allowed. Documents is what the target would
+	// have without them.
+	Deleted   int64 `json:"deleted,omitempty"`
 	Documents int64 `json:"documents,omitempty"`
 	// Withheld is set if extra documents were kept, and are left to a pass.
 	Withheld bool `json:"withheld,omitempty"`
@@ -112,20 +114,41 @@ func (r *Record) noteOmittedTenants() {
 func (r *Record) updateVerification(gen *Generation, e *Event, now time.Time) {
 	r.noteOmittedTenants()
 
-	switch v := r.Verification; {
+	v := r.Verification
+	if v.IsRunning() && e.Verifying != nil && e.Verifying.ID == v.ID {
+		gen.advanceVerification(e.Verifying, now)
+	}
+
+	switch {
 	case v.IsRunning() && e.Verified != nil && e.Verified.ID == v.ID:
 		v.Counts = e.Verified.Counts
 		v.Earlier = nil
 		v.Ended = now
 		gen.Verifying = nil
-		if v.Repair && !v.Automatic {
+		if v.Policy().Approved {
 			gen.Passes.resetDeleteGuard(now)
 		}
-	case v.IsRunning() && e.Verifying != nil && e.Verifying.ID == v.ID:
-		gen.Verifying = e.Verifying
 	case v.Unrepaired() > 0 && e.Supersedes == v.ID:
 		v.Superseded = true
 	}
+}
+
+// ProgressOf returns where a verification resumes.
+func (gen *Generation) ProgressOf(verification int) VerificationProgress {
+	if saved := gen.Verifying; saved != nil && saved.ID == verification {
+		return *saved
+	}
+	return VerificationProgress{ID: verification}
+}
+
+// advanceVerification saves a verification's progress, and counts its deletes for the guard.
+func (gen *Generation) advanceVerification(to *VerificationProgress, now time.Time) {
+	if deleted := to.Deleted - gen.ProgressOf(to.ID).Deleted; deleted > 0 {
+		p := &gen.Passes
+		p.Guard = p.CurrentDeleteGuard(now, to.Documents)
+		p.Guard.Deleted += deleted
+	}
+	gen.Verifying = to
 }
 
 // verifyInterval is the time between two automatic verifications.

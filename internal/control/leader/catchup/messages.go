@@ -63,12 +63,8 @@ func (cl *call) isConfigReloadPending(r *record.Report) bool {
 // compare all documents with the query.
 func (cl *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipeline) error {
 	analysis := cl.Ask(cl.name, record.ToAnalyze) // the process checks the catalog meanwhile
-	defer func() {
-		cl.state.mu.Lock()
-		defer cl.state.mu.Unlock()
-		cl.state.requests = cl.state.requests.With(record.LeaderRequest{Kind: record.ToAnalyze})
-		cl.state.published = time.Now()
-	}()
+	defer cl.state.withdraw(record.ToAnalyze)
+	defer cl.state.notePublished()
 
 	if err := cl.awaitLogEnd(ctx, m); err != nil {
 		return err
@@ -82,7 +78,43 @@ func (cl *call) awaitChangesPublished(ctx context.Context, m *supervisor.Pipelin
 	if err := cl.awaitTenantCapture(ctx, m); err != nil {
 		return err
 	}
-	return cl.awaitBackfills(ctx, m, cl.live.Definition.Table)
+	if err := cl.awaitTouches(ctx, m, cl.live.Definition.Table); err != nil {
+		return err
+	}
+	return cl.awaitGapRepairs(ctx, m, cl.live.Definition.Table)
+}
+
+// awaitMessagesInKafka is the wait of a verification: the steps of awaitChangesPublished that
+// yield messages. A verification must also end during a reindex, a repair or an open gap, and report
+// what those leave stale. It applies the messages itself, because a backlog can outlast any request.
+func (cl *call) awaitMessagesInKafka(ctx context.Context) error {
+	cl.live = nil
+	err := cl.pollUntil(ctx, "the initial load to complete", func(known *record.Record) (bool, error) {
+		if known.Live != nil && cl.stores.Raft.Ready() == nil {
+			cl.live = new(*known.Live)
+		}
+		return cl.live != nil, nil
+	})
+	if err != nil {
+		return err
+	}
+
+	m, err := cl.stores.Pipelines.Require(cl.stores.Raft, cl.live.Definition.Pipeline)
+	if err != nil {
+		return err
+	}
+
+	err = cl.runSharedPhase(ctx, &cl.state.messagesPhaseBegan, cl.called, func() error {
+		defer cl.state.notePublished()
+		if err := cl.awaitLogEnd(ctx, m); err != nil {
+			return err
+		}
+		return cl.awaitTouches(ctx, m, cl.live.Definition.Table)
+	})
+	if err != nil {
+		return err
+	}
+	return cl.awaitDeferredRows(ctx, m)
 }
 
 // awaitQueryAnalysis waits until a store process has analyzed which tables the query reads, in
@@ -171,9 +203,9 @@ func (o *ownLookups) isDone(passed func(source.Position) bool) bool {
 	return !tracker.HasJobsUpTo(o.group, o.lastJob) && status.Snapshot(time.Now()).Epoch == o.epoch
 }
 
-// awaitBackfills waits for the touch backfills, which republish rows after a change in another
-// table, and for the backfills that repair gaps (missed changes) in the given table.
-func (cl *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, table string) error {
+// awaitTouches waits for the touch backfills, which republish rows of a table after a change in
+// another table.
+func (cl *call) awaitTouches(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	open := func(b backfill.Backfill) bool { return registry.IsOpenTouchOf(m, &b, table) }
 	for range maxTouchRounds {
 		listed := slicesx.Filter(m.Backfills.View().Backfills, open)
@@ -190,7 +222,11 @@ func (cl *call) awaitBackfills(ctx context.Context, m *supervisor.Pipeline, tabl
 			return err
 		}
 	}
+	return nil
+}
 
+// awaitGapRepairs waits for the backfills that repair gaps (missed changes) in a table.
+func (cl *call) awaitGapRepairs(ctx context.Context, m *supervisor.Pipeline, table string) error {
 	return cl.pollUntil(ctx, "the backfill that resends the missed changes of "+table, func(known *record.Record) (bool, error) {
 		var d record.Definition
 		if known.Live != nil {
@@ -248,7 +284,7 @@ func (cl *call) awaitChangesSearchable(ctx context.Context) error {
 }
 
 // awaitDeferredRows waits until Kafka has the messages for the store's rows that were deferred when
-// its changes counted as published. It releases those rows, unless a drift check is waiting.
+// its changes counted as published. It releases those rows, unless a pass is waiting.
 func (cl *call) awaitDeferredRows(ctx context.Context, m *supervisor.Pipeline) error {
 	cl.state.mu.Lock()
 	until := cl.state.published

@@ -21,12 +21,14 @@ func (cl *call) conditions(known *record.Record) condition.Set {
 // failIfStoreNeedsOperator returns an error if the store cannot catch up without an operator.
 func (cl *call) failIfStoreNeedsOperator(known *record.Record) error {
 	c := cl.conditions(known).First(func(c *condition.Condition) bool {
-		switch c.Kind {
-		case condition.Paused, condition.PipelineStopped:
+		switch {
+		case c.Kind == condition.Paused, c.Kind == condition.PipelineStopped:
 			return true
-		case condition.HeldDeletes: // the rows may be back, so awaitPass runs a pass first
+		case cl.request.OnlyMessages: // no approval holds a message back
 			return false
-		case condition.AliasTaken:
+		case c.Kind == condition.HeldDeletes: // the rows may be back, so awaitPass runs a pass first
+			return false
+		case c.Kind == condition.AliasTaken:
 			// A reindex decides about the alias, and a drift check reads the index by its own name.
 			return c.Effect == condition.NeedsApproval && known.Next == nil && !cl.request.SkipPass
 		default:

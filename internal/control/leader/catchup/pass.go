@@ -55,7 +55,7 @@ func (cl *call) awaitPass(ctx context.Context, m *supervisor.Pipeline) error {
 	var id int
 	return cl.pollUntil(ctx, "a reconciliation pass", func(known *record.Record) (_ bool, err error) {
 		gen := known.Live
-		if v := known.Verification; gen.Passes.DeletesAwaitingApproval() > 0 && v.IsRunning() && v.Repair && !v.Automatic {
+		if v := known.Verification; gen.Passes.DeletesAwaitingApproval() > 0 && v.IsRunning() && v.Policy().Approved {
 			return false, nil // an operator has confirmed the deletes
 		}
 

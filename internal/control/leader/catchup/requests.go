@@ -18,6 +18,8 @@ type shared struct {
 	// The start times of the last successful run of two phases. The first waits until changes are
 	// published to Kafka, and the second until they are searchable.
 	publishPhaseBegan, searchablePhaseBegan time.Time
+	// messagesPhaseBegan is the same for the part of the first phase that a verification needs.
+	messagesPhaseBegan time.Time
 
 	step      string    // what the running phase is waiting for
 	published time.Time // when the first phase last ended
@@ -39,6 +41,18 @@ func (s *shared) turn() chan struct{} {
 		s.tokens = make(chan struct{}, 1)
 	}
 	return s.tokens
+}
+
+func (s *shared) notePublished() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.published = time.Now()
+}
+
+func (s *shared) withdraw(kind record.RequestKind) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.requests = s.requests.With(record.LeaderRequest{Kind: kind})
 }
 
 // Ask sends a request to a store's processes.

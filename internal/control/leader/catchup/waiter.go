@@ -106,6 +106,10 @@ type call struct {
 }
 
 func (cl *call) run(ctx context.Context) error {
+	if cl.request.OnlyMessages {
+		return cl.awaitMessagesInKafka(ctx)
+	}
+
 	if err := cl.awaitGenerationLoaded(ctx); err != nil {
 		return err
 	}
@@ -197,9 +201,15 @@ func (cl *call) pollUntil(ctx context.Context, step string, done func(*record.Re
 		if err := cmp.Or(err, cluster.RequireLeader(cl.stores.Raft), cl.failIfStoreNeedsOperator(&known)); err != nil {
 			return false, err
 		}
-		if gen := known.Live; cl.live != nil && (gen.Phase() != record.Following || gen.Name != cl.live.Name) {
+		if cl.live != nil && !cl.isStillAwaited(known.Live) {
 			return false, errGenerationReplaced
 		}
 		return done(&known)
 	})
+}
+
+// isStillAwaited reports whether the live generation is the one for which the wait began.
+func (cl *call) isStillAwaited(live *record.Generation) bool {
+	isUsable := cl.request.OnlyMessages || live.Phase() == record.Following
+	return live != nil && live.Name == cl.live.Name && isUsable
 }

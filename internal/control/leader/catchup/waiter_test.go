@@ -92,7 +92,7 @@ func TestWaitCommand_SuggestsHowToBackfillMissedChanges(t *testing.T) {
 	shop := &supervisor.Pipeline{
 		Name: "shop", Backfills: &raftstore.Repository{Pipeline: "shop", Mode: backfill.Off, Raft: w.node.Raft},
 	}
-	err = (&call{Waiter: w.Waiter, name: "search", state: &shared{}}).awaitBackfills(t.Context(), shop, table)
+	err = (&call{Waiter: w.Waiter, name: "search", state: &shared{}}).awaitGapRepairs(t.Context(), shop, table)
 	if want := "kafkasync backfill start shop --table " + table; err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}

@@ -207,6 +207,25 @@ func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
 	})
 }
 
+// 'store wait' cannot end in this state, so a verification may need only a part of that wait.
+func TestVerify_EndsWhileReindexAwaitsApproval(t *testing.T) {
+	sim.RunEachTarget(t, []sim.TargetKind{sim.Index, sim.Cache}, func(s *sim.StoreCluster) {
+		s.Deploy(sim.FewItems)
+		s.AwaitStoreError(time.Minute, "kafkasync store adopt search")
+
+		s.Target.Edit("20", []byte(`{"id":20,"name":"by hand"}`))
+		s.MustCommand("stores/search/verify", api.ManageStore{})
+		s.ChangeRows(6)
+
+		got := s.AwaitStore(time.Minute, "the result", func(one api.Store) bool {
+			return one.Verification != nil && !one.Verification.IsRunning()
+		}).Verification.Counts
+		if got.Differences() != 1 || got.Examples[0] != "20" {
+			s.T.Errorf("got %+v, want only the edited document", got)
+		}
+	})
+}
+
 func TestStore_ReindexesOnceChangedQueryIsValid(t *testing.T) {
 	sim.RunStore(t, sim.StoreSetup{}, func(s *sim.StoreCluster) {
 		former := s.LiveGeneration()

@@ -36,7 +36,7 @@ func TestPass_SupersedesVerificationOnlyIfNoDifferenceRemains(t *testing.T) {
 				r.Docs[c.doc.ID] = c.doc
 
 				v := r.Record.StartVerification(false, time.Now())
-				if err := r.run(t.Context(), r.verifier.RunDue); err != nil || v.Unrepaired() != 1 {
+				if err := r.run(t.Context(), r.reconciler.RunVerification); err != nil || v.Unrepaired() != 1 {
 					t.Fatalf("got %+v and %v, want one difference", v, err)
 				}
 
