@@ -1,6 +1,9 @@
 // Package apply turns the messages of a table's topic into writes. It merges a backlog, lets edits
 // overtake it, combines small batches, and slows down the documents that keep changing.
 //
+// Handler.applyBatch shows the stages of a batch, and each has a file: merge.go, wait.go, load.go,
+// write.go and record.go.
+//
 // A transaction or batch is small, and likely a user's edit, if it has at most pace.Small documents
 // in a partition. It is combined with others, overtakes, and uses the primary unless the pipeline
 // has "loads: replica".
@@ -8,30 +11,17 @@ package apply
 
 import (
 	"cmp"
-	"context"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
-)
-
-const (
-	// maxMergeTime is how long a backlog is read before its documents are written.
-	maxMergeTime = 10 * time.Second
-	// fetchPollInterval is how often a handler that reads on checks for fetched messages.
-	fetchPollInterval = 5 * time.Millisecond
-	// maxRepeatPause is how long the changes of a repeated document may collect.
-	maxRepeatPause = 2 * time.Second
-	// repeatBurst is the database time that repeated documents may take before the first pause.
-	repeatBurst = 250 * time.Millisecond
 )
 
 // Config holds what the Handler of one generation needs.
@@ -106,48 +96,4 @@ const maxTurn = 5 * time.Second
 // message that has only waited for its turn must not make the store look stalled.
 func (h *Handler) dueAt(m *kafkasync.Message) time.Time {
 	return h.committedAt(m).Add(m.Delayed + min(m.Delayed/100, maxTurn))
-}
-
-// forwarded counts the entries that the attempts at a batch have appended.
-type forwarded int
-
-func (forwarded) Release() {}
-
-// forwardMessagesToQueueTarget appends the table's messages to a target that is a message queue,
-// such as a Redis stream, without loading their rows. A retry continues at the failed request.
-func (h *Handler) forwardMessagesToQueueTarget(ctx context.Context, cursor *group.Cursor, batch []kafkasync.Message) error {
-	h.inFlight.Store(batch[0].Partition, h.newUnfinished(&batch[0]))
-
-	docs := make([]target.Document, 0, len(batch))
-	var truncate int64
-	for i := range batch {
-		switch m := &batch[i]; {
-		case m.Table != h.cfg.Definition.Table || m.Pipeline != h.cfg.Definition.Pipeline:
-			// Skip another table's message: several tables may share the topic.
-		case m.Dropped: // a store keeps its documents while its query fails
-		case m.Op == kafkasync.Truncated:
-			truncate = max(truncate, consumer.Version(m))
-		case m.Value != nil: // skips tombstones, which follow their delete messages
-			docs = append(docs, target.Document{ID: string(m.Key), Version: consumer.Version(m), Body: m.Value})
-		}
-	}
-
-	done, _ := cursor.State.(forwarded)
-	if truncate > 0 && done == 0 {
-		if err := h.cfg.Writer.Truncate(ctx, truncate); err != nil {
-			return err
-		}
-	}
-
-	for int(done) < len(docs) {
-		n, err := h.cfg.Writer.Append(ctx, docs[done:])
-		if err != nil {
-			return err
-		}
-		done += forwarded(n)
-		cursor.State = done
-	}
-
-	h.backfilled.Add(int64(countBackfilled(batch)))
-	return nil
 }

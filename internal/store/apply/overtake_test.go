@@ -241,7 +241,7 @@ func TestCombinedWrite_EndsWhenAnyPartitionIsRevoked(t *testing.T) {
 				}
 				partitions.Go(func() {
 					defer revoke()
-					err := r.handler.writeCombined(ctx, ctx, nil, func() ([]*pendingDoc, []source.Commit) {
+					err := r.handler.writeAhead(ctx, ctx, func() ([]*pendingDoc, []source.Commit) {
 						return []*pendingDoc{{id: memtest.Key(i), version: 20}}, nil
 					})
 					if !errors.Is(err, errWriteAlone) {

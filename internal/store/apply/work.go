@@ -1,16 +1,12 @@
 package apply
 
 import (
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -22,10 +18,7 @@ type work struct {
 	partition int32
 	offset    int64 // of the first message
 
-	// These describe the current attempt.
-	retry bool
-	began time.Time
-	lag   int64 // in messages
+	attempt
 
 	byID   map[string]*pendingDoc // each is in either docs or failed
 	docs   []*pendingDoc          // ordered by their first message
@@ -39,6 +32,72 @@ type work struct {
 	passReason string          // why a pass is needed; "" if none is
 
 	tenants *record.TenantEvent // see addTenantMessage; may be nil
+}
+
+// attempt describes the current call for a work.
+type attempt struct {
+	retry  bool
+	began  time.Time
+	lag    int64         // in messages
+	alone  bool          // a write has failed or was given up, so no further one is shared
+	atMark *write.Loader // see waitAlone
+}
+
+// lot is some documents of a work, which go through the stages together.
+type lot struct {
+	docs    []*pendingDoc
+	sharing sharing
+
+	// The stage wait sets these.
+	pieces []piece // the turns that have taken the documents, and have ended
+	err    error   // why no turn has taken any
+}
+
+// sharing says with whom a lot is written.
+type sharing int
+
+const (
+	alone       sharing = iota
+	combined            // with the small lots of other partitions: see combiner
+	interleaved         // with their parts of a backfill of tenants: see interleaver
+)
+
+// piece is a lot's part of one turn.
+type piece struct {
+	in   *turn
+	docs []*pendingDoc
+}
+
+// turn is one use of a writer slot, to load and write documents.
+type turn struct {
+	docs     []*pendingDoc
+	from     *write.Loader
+	suspects bool // the documents have failed before
+
+	written int // so many of the first documents are done
+	err     error
+
+	// These are for a shared turn.
+	byID    map[string]*pendingDoc
+	commits []source.Commit
+	abort   func()
+	done    chan struct{} // is closed once err is final
+}
+
+func newSharedTurn(abort func()) *turn {
+	return &turn{byID: map[string]*pendingDoc{}, abort: abort, done: make(chan struct{})}
+}
+
+// include adds a copy of a document, because its work belongs to another goroutine.
+func (t *turn) include(d *pendingDoc) {
+	if same := t.byID[d.id]; same != nil { // the topic has gained partitions
+		same.version = max(same.version, d.version)
+		return
+	}
+
+	d = new(*d)
+	t.byID[d.id] = d
+	t.docs = append(t.docs, d)
 }
 
 // pendingDoc is a document that is yet to be loaded and written.
@@ -63,140 +122,12 @@ func (h *Handler) newUnfinished(m *kafkasync.Message) unfinished {
 	return unfinished{h.dueAt(m), m.Seq + m.Delayed.Microseconds(), m.Offset}
 }
 
-// add merges messages into w. It keeps no reference to their keys and values.
-func (w *work) add(messages []kafkasync.Message) {
-	var from *unfinished
-	for i := range messages {
-		m := &messages[i]
-		id, owner, ok := w.documentOf(m)
-		switch {
-		case !ok:
-			continue
-		case owner != "":
-			w.addTenantMessage(m, owner)
-		case w.cfg.Definition.Tenants == nil:
-			w.addDeletes(m)
-		}
-		if m.Op == kafkasync.Truncated {
-			continue
-		}
-
-		if last := len(w.commits) - 1; m.Pos != "" && (last < 0 || w.commits[last].Pos != m.Pos || w.commits[last].Xid != m.Xid) {
-			w.commits = append(w.commits, source.Commit{Pos: m.Pos, Xid: m.Xid, At: w.committedAt(m)})
-		}
-
-		d := w.byID[string(id)]
-		if d == nil {
-			if from == nil {
-				from = new(w.newUnfinished(m))
-			}
-			d = &pendingDoc{id: string(id), from: from}
-			w.insert(d)
-		}
-		d.version = max(d.version, consumer.Version(m))
-		if m.Op == kafkasync.Refreshed {
-			d.backfilled++
-		}
-	}
-}
-
-// addDeletes notes a message's truncate or sweep, if it has one.
-func (w *work) addDeletes(m *kafkasync.Message) {
-	if m.Op == kafkasync.Truncated {
-		w.truncate = max(w.truncate, consumer.Version(m))
-		if w.cfg.state().QueryReadsChildTables() {
-			w.passReason = m.Table + " was truncated, and its inheriting tables may still have rows"
-		}
-		return
-	}
-
-	// A backfill's last message requests a sweep of the documents that were not resent.
-	// Reconcile instead if that sweep would delete too much: a backfill for all consumers does
-	// not resend the rows of child tables (INHERITS), and a write-only target sweeps without
-	// checking the database.
-	if m.Sweep > 0 && m.For == "" && w.cfg.WriteOnly && w.cfg.state().QueryReadsChildTables() {
-		w.passReason = m.Table + " was backfilled without its inheriting tables"
-	} else {
-		w.sweep = max(w.sweep, m.Sweep)
-	}
-}
-
-func (w *work) insert(d *pendingDoc) {
-	if w.byID == nil {
-		w.byID = map[string]*pendingDoc{}
-	}
-	w.byID[d.id] = d
-	w.docs = append(w.docs, d)
-	w.size += pendingDocBytes + len(d.id)
-}
-
-// commitsToAwait returns the transactions that must be visible before a load. A transaction can
-// reach Kafka before queries see it.
-//
-// They include the transaction that has triggered the reconciliation of a write-only target. Such a
-// reconciliation is a backfill, and its messages do not name that transaction.
-func (w *work) commitsToAwait() []source.Commit {
-	if pass := w.cfg.state().Passes.Current; pass != nil && w.cfg.WriteOnly {
-		return slices.Concat(w.commits, pass.CommitsToAwait())
-	}
-	return w.commits
-}
-
 // nextDocs returns the documents to write next. w must not be empty.
 func (w *work) nextDocs() []*pendingDoc {
 	if len(w.docs) == 0 {
 		return w.failed[0]
 	}
 	return w.docs[:min(len(w.docs), write.MaxKeys)]
-}
-
-// finish removes the written documents, and reports the progress. The suspects of a failed request
-// go last, in two halves, so that a document that always fails ends up alone.
-func (w *work) finish(written, suspects []*pendingDoc) {
-	suspects = slices.Clone(suspects)
-	gone := make(map[*pendingDoc]bool, len(written)+len(suspects))
-	for _, d := range written {
-		delete(w.byID, d.id)
-		gone[d] = true
-		w.size -= pendingDocBytes + len(d.id)
-		w.backfilled.Add(int64(d.backfilled))
-	}
-	for _, d := range suspects {
-		gone[d] = true
-	}
-
-	isGone := func(d *pendingDoc) bool { return gone[d] }
-	w.docs = slices.DeleteFunc(w.docs, isGone)
-	if len(w.failed) > 0 {
-		w.failed[0] = slices.DeleteFunc(w.failed[0], isGone)
-		if len(w.failed[0]) == 0 {
-			w.failed = w.failed[1:]
-		}
-	}
-	if len(suspects) > 0 {
-		w.failed = slices.AppendSeq(w.failed, slices.Chunk(suspects, (len(suspects)+1)/2))
-	}
-
-	if len(written) == 0 || len(w.byID) == 0 || w.endsWithDeletes() {
-		return
-	}
-	oldest := w.nextDocs()[0].from
-	for _, docs := range w.failed {
-		if docs[0].from.offset < oldest.offset {
-			oldest = docs[0].from
-		}
-	}
-	w.cursor.MarkDone(oldest.offset)
-	w.inFlight.Store(w.partition, *oldest)
-}
-
-// unavailableAmong returns those of docs whose part of the target is down, according to err.
-func unavailableAmong(docs []*pendingDoc, err error) []*pendingDoc {
-	down := target.UnavailableIDs(err)
-	if down == nil {
-		return nil
-	}
-	return slicesx.Filter(docs, func(d *pendingDoc) bool { return down[d.id] })
 }
 
 // endsWithDeletes reports whether a truncate or sweep follows the documents. No message is done

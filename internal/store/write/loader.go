@@ -86,16 +86,18 @@ func (l *Loader) AwaitVisible(ctx context.Context, commits []source.Commit) erro
 	return l.documents.AwaitVisible(ctx, commits)
 }
 
-// IfVisible saves the round trip of AwaitVisible: see source.IfVisible. With AllBatches, it passes
-// load the loader of AtNextMark.
-func (l *Loader) IfVisible(ctx context.Context, commits []source.Commit, load func(*Loader) error) error {
-	if from, err := l.atNextMark(ctx, commits); err != nil {
-		return err
-	} else if from != l {
-		return load(from)
+// IfVisible saves the round trip of AwaitVisible. It or the loads of its result fail with
+// source.ErrNotVisible unless the commits are visible. With AllBatches, it is like AtNextMark.
+func (l *Loader) IfVisible(ctx context.Context, commits []source.Commit) (*Loader, error) {
+	if from, err := l.atNextMark(ctx, commits); err != nil || from != l {
+		return from, err
 	}
 
-	return source.IfVisible(l.documents, commits, func(guarded source.Documents) error { return load(l.from(guarded)) })
+	guarded, ok := l.documents.Guarded(commits)
+	if !ok {
+		return nil, source.ErrNotVisible
+	}
+	return l.from(guarded), nil
 }
 
 // Reconnect makes later loads use new connections.
