@@ -35,7 +35,7 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 		return err
 	}
 	if len(lags) > 0 && !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Done >= 0 }) {
-		if err := gen.requestReindex(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
+		if err := gen.requestReindex(ctx, "", "Kafka no longer has the store's committed offsets"); err != nil {
 			return err
 		}
 	}
@@ -52,7 +52,7 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 		if gap.From == gap.To { // Kafka lost the messages; the pipeline resends all rows
 			return nil
 		}
-		return gen.requestReindex(ctx, "Kafka deleted messages before the store had read them")
+		return gen.requestReindex(ctx, "", "Kafka deleted messages before the store had read them")
 	}
 
 	standalone := gen.leader.CachedState().Processes == 1

@@ -240,13 +240,13 @@ func (gen *generation) reindexOnDataLoss(ctx context.Context, err error) error {
 		return err
 	}
 	if damage, ok := errors.AsType[target.DamageError](err); ok {
-		return gen.requestReindex(ctx, damage.Why)
+		return gen.requestReindex(ctx, "", damage.Why)
 	}
-	return gen.requestReindex(ctx, target.ErrDataLost.Error())
+	return gen.requestReindex(ctx, record.ReindexAfterWipe, target.ErrDataLost.Error())
 }
 
 // requestReindex asks the leader to replace this generation with a new one.
-func (gen *generation) requestReindex(ctx context.Context, why string) error {
+func (gen *generation) requestReindex(ctx context.Context, kind record.ReindexKind, why string) error {
 	gen.requesting.Lock() // all writers notice a loss together, and one survey is enough
 	defer gen.requesting.Unlock()
 
@@ -255,8 +255,8 @@ func (gen *generation) requestReindex(ctx context.Context, why string) error {
 		return nil
 	}
 
-	event := record.Event{Generation: gen.name, Outdated: why}
-	if why == target.ErrDataLost.Error() {
+	event := record.Event{Generation: gen.name, Outdated: why, OutdatedKind: kind}
+	if kind == record.ReindexAfterWipe {
 		event.Presence, _ = gen.survey(ctx, known) // the loss must be recorded anyway
 	}
 
@@ -292,7 +292,7 @@ func (gen *generation) survey(ctx context.Context, known *record.Generation) (se
 // delayed: see record.Generation.EarliestReindexTime. Only one process reports: each remembers its
 // own writes, so two may disagree about one server, which would look like two servers.
 func (gen *generation) surveyWhileLost(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	if !answer.InCharge || known != answer.Record.NewestGeneration() || known.Outdated != target.ErrDataLost.Error() {
+	if !answer.InCharge || known != answer.Record.NewestGeneration() || known.OutdatedKind != record.ReindexAfterWipe {
 		return nil
 	}
 	seen, err := gen.survey(ctx, known)

@@ -71,7 +71,7 @@ func (gen *generation) generationsOfOtherStores(ctx context.Context, answer *rec
 // loss they are the store's own, because Redis can evict the metadata first. An ephemeral run has
 // a target that is meant for tests, and could not ask for an approval.
 func (gen *generation) mayFindKeysOfOtherProgram(answer *record.Answer) bool {
-	return !answer.Ephemeral && answer.StateOf(gen.name).Why != target.ErrDataLost.Error()
+	return !answer.Ephemeral && answer.StateOf(gen.name).WhyKind != record.ReindexAfterWipe
 }
 
 // checkTakeoverAllowed returns an error unless the store may replace all the given generations,

@@ -157,11 +157,11 @@ func TestCreateIndex_WaitsWhileOtherProgramHasKeysOfRows(t *testing.T) {
 		waits bool
 	}{
 		"nothing changes":      {func(*sharedKeyspace, *record.Answer) {}, true},
-		"rebuilt, not adopted": {func(_ *sharedKeyspace, a *record.Answer) { a.Record.Next.Why = record.ReasonManualRebuild }, true},
+		"rebuilt, not adopted": {func(_ *sharedKeyspace, a *record.Answer) { a.Record.Next.WhyKind = record.ReindexOrdered }, true},
 		"adopted":              {func(_ *sharedKeyspace, a *record.Answer) { a.TakeOver = true }, false},
 		"the keys are deleted": {func(k *sharedKeyspace, _ *record.Answer) { k.taken = false }, false},
 		"an ephemeral run":     {func(_ *sharedKeyspace, a *record.Answer) { a.Ephemeral = true }, false},
-		"after an eviction":    {func(_ *sharedKeyspace, a *record.Answer) { a.Record.Next.Why = target.ErrDataLost.Error() }, false},
+		"after an eviction":    {func(_ *sharedKeyspace, a *record.Answer) { a.Record.Next.WhyKind = record.ReindexAfterWipe }, false},
 	} {
 		gen, dest, answer := plannedGeneration()
 		keyspace := &sharedKeyspace{taken: true}

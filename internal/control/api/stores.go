@@ -180,6 +180,8 @@ type StoreLoadProgress struct {
 	Total     int64  `json:"total"`     // estimated number of rows in the table; -1 if unknown
 
 	Since time.Time `json:"since,omitzero"` // absent if unknown
+	// Repair is set if the load is no reindex, but makes up for what the embedded broker has lost.
+	Repair bool `json:"repair,omitempty"`
 }
 
 // ManageStore is an operator's command about a store.

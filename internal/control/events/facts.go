@@ -62,7 +62,7 @@ func loadsOf(stores []api.Store) (all []fact) {
 			stage, does = "loaded", "is fully loaded"
 		case s.Loading.Why == "":
 			stage, does = "loading", "began its initial load"
-		case s.Loading.Why == record.WhyRepair:
+		case s.Loading.Repair:
 			stage, does = "repairing", "began a repair, because "+s.Loading.Why
 		default:
 			stage, does = "reindexing", "began a reindex, because "+s.Loading.Why

@@ -131,7 +131,7 @@ func (s *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 
 	return s.applyUnlessDryRun(ctx, fmt.Sprintf(text, s.Store)+" "+whereShown+" the progress.", func(r *record.Record) {
 		newest := r.NewestGeneration()
-		newest.Outdated = record.ReasonManualRebuild
+		newest.OrderRebuild()
 		r.StartReindexIfNeeded(newest.Definition, time.Now())
 	})
 }

@@ -127,7 +127,7 @@ func refineReason(found *record.Explanation, s *api.Store) {
 		found.Reason = record.ReasonLoading
 	case passes.HeldDeletes > 0 && found.Query == nil:
 		found.Reason = record.ReasonPass
-		found.Detail = "the delete guard is withholding deletes"
+		found.Detail = record.PassForHold.Reason()
 	case deferred >= 0:
 		found.Reason = record.ReasonDeferred
 		found.Detail = "rows of " + s.Tables[deferred].Name + " are waiting"

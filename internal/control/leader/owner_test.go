@@ -51,7 +51,7 @@ func TestTakeoverApproval_ExpiresOnceIndexIsLive(t *testing.T) {
 
 		report.Event = &record.Event{Generation: answer.Record.Next.Name, Live: true}
 		w.sendReport(report)
-		w.editRecord(func(r *record.Record) { r.Live.Outdated = record.ReasonManualRebuild })
+		w.editRecord(func(r *record.Record) { r.Live.OrderRebuild() })
 		answer = w.sendReport(report)
 		if answer.TakeOver || answer.Record.Next == nil {
 			t.Errorf("%s: got %+v, want a reindex that may take nothing over", name, answer)

@@ -12,7 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // startFullBackfill starts a backfill of the whole table for the generation gen. Other consumer
@@ -85,7 +84,7 @@ func (c *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *r
 	if !loading && c.canCompare(gen) {
 		return c.updateGenerationState(ctx, gen.Name, func(_ *record.Record, gen *record.Generation) {
 			gen.ForgetUnlistedRejections()
-			gen.RequestFullPass(record.WhyRejections, source.Commit{})
+			gen.RequestPassFor(record.PassForRejections)
 		})
 	}
 

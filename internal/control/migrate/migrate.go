@@ -27,7 +27,12 @@ func Plan(s *state.State) ([]state.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.Concat(backfills, planRowCounts(s), events, planDefinitions(s), planTopics(s)), nil
+
+	stores, err := planStores(s)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat(backfills, planRowCounts(s), events, stores, planDefinitions(s), planTopics(s)), nil
 }
 
 func planBackfills(s *state.State) (commands []state.Command, _ error) {

@@ -28,7 +28,7 @@ type allowList struct {
 func newAllowList() *allowList {
 	l := &allowList{
 		fields:    map[reflect.Type][]string{},
-		constants: []string{source.CauseInitialSnapshot, record.WhyRepair},
+		constants: []string{source.CauseInitialSnapshot, record.PassForLostMessages.Reason()},
 		events:    []api.EventKind{api.EventLeader, api.EventNode, api.EventBackfill, api.EventReload},
 	}
 
@@ -85,7 +85,7 @@ func (l *allowList) allowStores() {
 		Processes Documents MoreRejected DroppedLogLines WritesPerSecond WaitingFor
 		LagSeconds StaleSeconds StaleBoundSeconds StaleStage UncheckedSeconds LoadedAt DamagedAt PausedSince`)
 	l.allow(condition.Condition{}, "Kind Subject Effect Generation Next Tenants Since")
-	l.allow(api.StoreLoadProgress{}, "Documents Total Since")
+	l.allow(api.StoreLoadProgress{}, "Documents Total Since Repair")
 	l.allow(api.CatchUp{}, "Done Total SecondsLeft Unsent")
 	l.allow(api.StoreTenants{}, "Count Failing Uncaptured")
 

@@ -100,7 +100,7 @@ func describeFill(load *api.StoreLoadProgress) string {
 	switch {
 	case load == nil || load.Why == "":
 		return "loading"
-	case load.Why == record.WhyRepair:
+	case load.Repair:
 		return "repairing"
 	}
 	return "reindexing"

@@ -137,7 +137,7 @@ func (p *pass) removeOldCopies(ctx context.Context) error {
 	// An operator's repair approves only the deletes that the status has shown. Otherwise it would let
 	// a broken mapping empty the target.
 	if p.policy().Approved && p.cfg.state().Passes.DeletesAwaitingApproval() == 0 {
-		err := p.cfg.Leader.Send(ctx, record.Event{Generation: p.cfg.Generation, RequestPass: record.WhyOldCopies})
+		err := p.cfg.Leader.Send(ctx, record.Event{Generation: p.cfg.Generation, RequestPassFor: record.PassForOldCopies})
 		if err == nil {
 			clear(p.oldCopies)
 		}

@@ -17,15 +17,6 @@ type CleanStop struct {
 	Delayed bool `json:"delayed,omitempty"`
 }
 
-// The reasons for comparing all documents with the query after a restart of the embedded broker.
-const (
-	whyDelayed = "delay messages were pending when the node stopped"
-	// WhyRepair is the reason for a repair after a broker restart that may have lost messages. The
-	// store's status shows this text during the repair. That includes the repair of a write-only
-	// target, which resends all rows.
-	WhyRepair = "the embedded broker was restarted or replaced before the store had applied all messages"
-)
-
 // ResetIfBrokerChanged records which Kafka broker the store uses. id is the ID of the embedded
 // broker, or "" for external Kafka. since is the node's start time. epoch returns the epoch of a
 // pipeline's last lease.
@@ -61,7 +52,7 @@ func (r *Record) ResetIfBrokerChanged(id string, since time.Time, epoch func(pip
 	gen.Resending = true
 	gen.Resuming = stop != nil && id != "" && stop.Epoch == epoch(gen.Definition.Pipeline)
 	if gen.Resuming && stop.Delayed {
-		gen.RequestFullPass(whyDelayed, source.Commit{})
+		gen.RequestFullPass("delay messages were pending when the node stopped", source.Commit{})
 	}
 }
 
@@ -85,7 +76,7 @@ func (gen *Generation) RequestRepairAfterMessageLoss() {
 		gen.Passes.AbortCurrent()
 	}
 
-	gen.RequestFullPass(WhyRepair, source.Commit{})
+	gen.RequestPassFor(PassForLostMessages)
 	gen.Passes.Repair = true
 	gen.Retried = time.Time{} // reconciliation skips rejected documents
 }

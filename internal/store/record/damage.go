@@ -2,9 +2,6 @@ package record
 
 import "time"
 
-// WhyDamage is the reason for the pass that repairs damage.
-const WhyDamage = "spot checks have found missing documents"
-
 const (
 	// damageMemory is how long damage counts as having returned, rather than as new.
 	damageMemory = time.Hour

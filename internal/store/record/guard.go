@@ -131,19 +131,23 @@ func (p *Passes) CauseOfHold() string {
 	for _, pass := range p.recentPasses() {
 		switch {
 		case pass == nil || pass.Held == 0:
-		case p.namesChange(pass.Why):
-			return pass.Why
-		case pass.Why == WhyHeld: // a later request has nothing to do with the hold
+		case p.namesChange(&pass.Request):
+			return pass.Reason()
+		case pass.Kind == PassForHold: // a later request has nothing to do with the hold
 			return ""
-		case p.Requested != nil && p.namesChange(p.Requested.Why): // the change came during the pass
-			return p.Requested.Why
+		case p.Requested != nil && p.namesChange(p.Requested): // the change came during the pass
+			return p.Requested.Reason()
 		}
 	}
 	return ""
 }
 
-func (p *Passes) namesChange(why string) bool {
-	return !slices.Contains([]string{"", p.Regular, WhyWait, WhyRejections, WhyHeld, WhyDamage}, why)
+// namesChange reports whether the reason for a pass can explain its deletes.
+func (p *Passes) namesChange(r *Request) bool {
+	if r.Kind == PassForChange {
+		return r.Why != "" && !p.isRegular(r)
+	}
+	return r.Kind == PassForOldCopies || r.Kind == PassForLostMessages
 }
 
 // resetDeleteGuard restarts the 24-hour count for the delete guard, and

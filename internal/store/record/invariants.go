@@ -75,7 +75,7 @@ func (gen *Generation) passInvariants() invariants {
 	return invariants{
 		"a queue has no pass":                implies(gen.Definition.Queue, p.Requested == nil && p.Current == nil),
 		"regular passes have a reason":       implies(p.RegularOnly != nil, p.Regular != ""),
-		"a request has a reason":             p.Requested == nil || p.Requested.Why != "",
+		"a request has a reason":             p.Requested == nil || p.Requested.Reason() != "",
 		"a request has a valid scope":        p.Requested == nil || p.Requested.hasValidScope(),
 		"the running pass has a valid scope": p.Current == nil || p.Current.hasValidScope(),
 		"the running pass has the next ID":   p.Current == nil || p.Current.ID == p.CurrentOrNextID(),

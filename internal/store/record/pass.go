@@ -39,7 +39,8 @@ type Passes struct {
 
 // Request is a request for a pass, with its reason.
 type Request struct {
-	Why   string           `json:"why"`
+	Kind  PassKind         `json:"kind,omitempty"`
+	Why   string           `json:"why"`             // only with PassForChange: see Reason
 	Cause source.PassCause `json:"cause,omitempty"` // see Record.CauseOfDeletes
 
 	// These fields identify a transaction, as in source.Commit. The pass reads nothing until that
@@ -63,8 +64,7 @@ func (r *Request) CommitsToAwait() []source.Commit {
 	return []source.Commit{{Pos: r.Pos, Xid: r.Xid, At: r.Committed}}
 }
 
-// Pass is one comparison of all documents with the query. Request.Why holds the reason for it, and
-// is empty for a background pass.
+// Pass is one comparison of all documents with the query.
 type Pass struct {
 	ID int `json:"id"`
 	Request
@@ -140,15 +140,6 @@ const (
 	DefaultReconcileShare = 0.05
 )
 
-// The reasons for a pass that name no change in the database. They are stored and compared, so they
-// must never be reworded. See also WhyDamage.
-const (
-	WhyWait       = "'kafkasync store wait' needs all changes"
-	WhyRejections = "more documents were rejected than can be retried one by one"
-	WhyOldCopies  = "more documents were rejected than can be removed without the delete guard"
-	WhyHeld       = "the delete guard is withholding deletes"
-)
-
 // RequestFullPass requests a new full comparison of the generation with the query. If commit is not
 // zero, the comparison waits until queries can see that transaction. Requests that arrive before
 // the comparison starts are merged into one.
@@ -161,6 +152,15 @@ func (gen *Generation) RequestPass(why string, commit source.Commit, scope sourc
 	gen.request(Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At, TenantScope: scope})
 }
 
+// RequestPassFor requests a pass over all documents, for a reason that is no change in the database.
+func (gen *Generation) RequestPassFor(kind PassKind) {
+	r := Request{Kind: kind}
+	if kind == PassForWait {
+		r.Cause = source.CauseCheck
+	}
+	gen.request(r)
+}
+
 // RequestCheck is like RequestPass, if no change is known that the pass must make up for.
 func (gen *Generation) RequestCheck(why string, scope source.TenantScope) {
 	gen.request(Request{Why: why, Cause: source.CauseCheck, TenantScope: scope})
@@ -168,7 +168,7 @@ func (gen *Generation) RequestCheck(why string, scope source.TenantScope) {
 
 // RequestMissingDocuments requests the pass that repairs damage.
 func (gen *Generation) RequestMissingDocuments() {
-	gen.request(Request{Why: WhyDamage, OnlyMissing: true})
+	gen.request(Request{Kind: PassForDamage, OnlyMissing: true})
 }
 
 func (gen *Generation) request(r Request) {
@@ -196,15 +196,15 @@ func mergeRequests(earlier *Request, later Request) *Request {
 	merged.TenantScope = earlier.Union(later.TenantScope)
 	merged.Cause = earlier.Cause.Merge(later.Cause)
 	merged.OnlyMissing = earlier.OnlyMissing && later.OnlyMissing
-	if earlier.Why == WhyRejections || later.Why == WhyRejections { // it decides the pace
-		merged.Why = WhyRejections
+	if earlier.Kind == PassForRejections || later.Kind == PassForRejections { // it decides the pace
+		merged.Kind, merged.Why = PassForRejections, ""
 	}
 	return &merged
 }
 
 // IsRoutineDriftCheck reports whether the pass runs only as a routine check for stale documents
 // (drift).
-func (p *Pass) IsRoutineDriftCheck() bool { return p.Why == "" }
+func (p *Pass) IsRoutineDriftCheck() bool { return p.Kind == PassForChange && p.Why == "" }
 
 // AbortCurrent ends the running pass without a result. The next pass gets the same ID. If the
 // aborted one had been requested, that request becomes pending again.
@@ -224,12 +224,15 @@ func (p *Passes) AbortCurrent() {
 func (p *Passes) ReasonForRequested() string {
 	switch {
 	case p.Requested != nil:
-		return p.Requested.Why
-	case p.Current != nil && p.Current.Why != p.Regular:
-		return p.Current.Why
+		return p.Requested.Reason()
+	case p.Current != nil && !p.isRegular(&p.Current.Request):
+		return p.Current.Reason()
 	}
 	return ""
 }
+
+// isRegular reports whether a pass runs only because of Regular, or without it, in the background.
+func (p *Passes) isRegular(r *Request) bool { return r.Kind == PassForChange && r.Why == p.Regular }
 
 // IsDue reports whether a pass should start now. While the delete guard is blocking deletes,
 // reconciliation repeats, because the missing rows may come back.
@@ -397,7 +400,10 @@ func (p *Passes) startPass(e *PassEvent, now time.Time) {
 		pass.Rewrite = true
 	}
 	if p.DeletesAwaitingApproval() > 0 {
-		pass.Why = cmp.Or(p.CauseOfHold(), WhyHeld)
+		pass.Kind = PassForChange
+		if pass.Why = p.CauseOfHold(); pass.Why == "" {
+			pass.Kind = PassForHold
+		}
 		pass.Cause = source.CauseUnknown
 	}
 

@@ -10,7 +10,7 @@ import (
 
 func TestPassFor_CountsOnlyPassesThatCoverTheNeed(t *testing.T) {
 	whole := &record.Request{Why: "DDL"}
-	missing := &record.Request{Why: record.WhyDamage, OnlyMissing: true}
+	missing := &record.Request{Kind: record.PassForDamage, OnlyMissing: true}
 	tenant := &record.Request{Why: "DDL", TenantScope: source.ScopeOf("a", false)}
 	background := &record.Request{}
 
@@ -87,23 +87,25 @@ func TestBackgroundPass_ResumesAfterPassOverTenant(t *testing.T) {
 }
 
 func TestDeleteGuard_RemembersCauseOfHold(t *testing.T) {
-	const truncated, unrelated = "categories was truncated", "a tag was deleted"
+	const truncated, unrelated, wait = "categories was truncated", "a tag was deleted", "no change, but a wait"
 
 	for name, test := range map[string]struct{ first, during, want string }{
 		"a change":                {truncated, "", truncated},
-		"a change during a wait":  {record.WhyWait, truncated, truncated},
+		"a change during a wait":  {wait, truncated, truncated},
 		"a change before another": {truncated, unrelated, truncated},
-		"no change":               {record.WhyWait, "", ""},
+		"no change":               {wait, "", ""},
 	} {
 		r := newTenantRecord()
 		passes := &r.Live.Passes
 		request := func(why string) {
-			if why != "" {
+			if why == wait {
+				r.Live.RequestPassFor(record.PassForWait)
+			} else if why != "" {
 				r.Live.RequestFullPass(why, source.Commit{})
 			}
 		}
 
-		for _, whys := range [][2]string{{test.first, test.during}, {}, {unrelated}, {record.WhyWait}} {
+		for _, whys := range [][2]string{{test.first, test.during}, {}, {unrelated}, {wait}} {
 			request(whys[0])
 			r.startPass()
 			request(whys[1])

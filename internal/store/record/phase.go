@@ -114,7 +114,7 @@ func (a *Answer) PolicyOf(gen *Generation, pass *Pass) Policy {
 	p := Policy{
 		Pace:          PaceStore,
 		Routine:       routine,
-		AwaitsWrites:  !routine && pass.Why != gen.Passes.Regular,
+		AwaitsWrites:  !routine && !gen.Passes.isRegular(&pass.Request),
 		AwaitsReplica: routine && !hurried && !othersWait,
 	}
 
@@ -123,7 +123,7 @@ func (a *Answer) PolicyOf(gen *Generation, pass *Pass) Policy {
 		p.Pace = PaceRepair
 	case hurried:
 		p.Pace = PaceWait
-	case pass.Why == WhyRejections, !routine && gen.IsRepairingDamage():
+	case pass.Kind == PassForRejections, !routine && gen.IsRepairingDamage():
 		p.Pace = PaceRepair
 	case p.AwaitsReplica && !gen.RepairedStaleDocsRecently(a.Now):
 		p.Pace = PaceBackground

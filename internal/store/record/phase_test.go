@@ -15,7 +15,7 @@ import (
 func reachableRecords() (all []*record.Record) {
 	flags := []func(*record.Record){
 		func(r *record.Record) { r.Next = &record.Generation{} },
-		func(r *record.Record) { r.Live.Outdated = record.ReasonManualRebuild },
+		func(r *record.Record) { r.Live.OrderRebuild() },
 		func(r *record.Record) { r.Live.Outdated = "lost" },
 		func(r *record.Record) { r.Live.Resending = true },
 		func(r *record.Record) { r.Live.Resending, r.Live.Stage = true, record.Backfilling },
@@ -91,6 +91,7 @@ func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
 	regular := record.Passes{Regular: "now()"}
 
 	for name, c := range map[string]struct {
+		kind  record.PassKind
 		why   string
 		gen   record.Generation
 		hurry int
@@ -124,15 +125,15 @@ func TestPolicy_FollowsFromReasonForPass(t *testing.T) {
 			want: record.Policy{Pace: record.PaceBackground, Routine: true, AwaitsReplica: true},
 		},
 		"rejected documents": {
-			why:  record.WhyRejections,
+			kind: record.PassForRejections,
 			want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true},
 		},
 		"an awaited repair": {
-			why: record.WhyRepair, gen: record.Generation{Passes: record.Passes{Repair: true}}, hurry: 1,
+			kind: record.PassForLostMessages, gen: record.Generation{Passes: record.Passes{Repair: true}}, hurry: 1,
 			want: record.Policy{Pace: record.PaceRepair, AwaitsWrites: true},
 		},
 	} {
-		pass := &record.Pass{ID: 1, Request: record.Request{Why: c.why}}
+		pass := &record.Pass{ID: 1, Request: record.Request{Kind: c.kind, Why: c.why}}
 		answer := record.Answer{Now: noon, Requests: record.LeaderRequests{{Kind: record.ToHurry, ID: int64(c.hurry)}}}
 		if got := answer.PolicyOf(&c.gen, pass); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)

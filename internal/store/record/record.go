@@ -94,10 +94,11 @@ const (
 // combinations of its fields are legal.
 type Generation struct {
 	// Name is the start time, such as "20261121-103000", so later generations sort higher.
-	Name       string     `json:"name"`
-	Definition Definition `json:"definition"`
-	Why        string     `json:"why,omitempty"` // why it replaces another generation
-	Stage      Stage      `json:"stage"`
+	Name       string      `json:"name"`
+	Definition Definition  `json:"definition"`
+	Why        string      `json:"why,omitempty"` // why it replaces another generation
+	WhyKind    ReindexKind `json:"why_kind,omitempty"`
+	Stage      Stage       `json:"stage"`
 	// Began and Loaded date the events of the load. Each is zero if unknown.
 	Began  time.Time `json:"began,omitzero"`
 	Loaded time.Time `json:"loaded,omitzero"`
@@ -123,7 +124,8 @@ type Generation struct {
 	// a repair at the next start. The field is cleared at that start.
 	CleanStop *CleanStop `json:"clean_stop,omitempty"`
 	// Outdated is the reason why this generation must be rebuilt; "" if it need not be.
-	Outdated string `json:"outdated,omitempty"`
+	Outdated     string      `json:"outdated,omitempty"`
+	OutdatedKind ReindexKind `json:"outdated_kind,omitempty"`
 	// Losses counts consecutive data losses in the target. A loss counts if it happens within an
 	// hour of the start of an initial load or reindex. The higher the count, the longer the next
 	// reindex is delayed.
@@ -185,14 +187,9 @@ type Generation struct {
 	UsedIdentity string `json:"used_identity,omitempty"`
 }
 
-// ReasonManualRebuild is the reason for a reindex (Generation.Outdated) after the command 'store
-// rebuild'. Any other non-empty reason means that data was lost. The text is stored in Raft and
-// compared like an enum value, so it must never be reworded.
-const ReasonManualRebuild = "an operator has ordered it"
-
 // HasLostData reports whether the generation has lost documents or changes, and so must be rebuilt.
 func (gen *Generation) HasLostData() bool {
-	return gen.Outdated != "" && gen.Outdated != ReasonManualRebuild
+	return gen.Outdated != "" && gen.OutdatedKind != ReindexOrdered
 }
 
 // LoadStartTime returns the generation's start time, which its name encodes.
@@ -256,14 +253,14 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 		switch {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
-		case newest.Outdated == ReasonManualRebuild:
+		case newest.OutdatedKind == ReindexOrdered:
 			// For an in-place reindex, 'store rebuild' also approves a mass delete. A reindex into
 			// a separate generation still needs approval before a much smaller result replaces the
 			// live generation.
-			next.Why = ReasonManualRebuild
+			next.Why, next.WhyKind = newest.Outdated, newest.OutdatedKind
 			next.Adopt = d.InPlace
 		case newest.HasLostData() && !now.Before(newest.EarliestReindexTime()):
-			next.Why = newest.Outdated
+			next.Why, next.WhyKind = newest.Outdated, newest.OutdatedKind
 			if now.Sub(newest.steadySince()) < time.Hour {
 				next.Losses = newest.Losses + 1
 			}
@@ -330,7 +327,9 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 		gen.Stage = Created
 		gen.Marked = now
 	}
-	gen.Outdated = cmp.Or(gen.Outdated, e.Outdated)
+	if gen.Outdated == "" {
+		gen.Outdated, gen.OutdatedKind = e.Outdated, e.OutdatedKind
+	}
 	gen.recordPresence(e.Presence, now)
 	if e.Mark > gen.Mark {
 		gen.Mark = e.Mark
@@ -374,8 +373,8 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.Tenants != nil {
 		gen.applyTenantEvent(e.Tenants)
 	}
-	if e.RequestPass != "" {
-		gen.RequestFullPass(e.RequestPass, source.Commit{})
+	if requested := (Request{Kind: e.RequestPassFor, Why: e.RequestPass}); requested.Reason() != "" {
+		gen.request(requested)
 	}
 
 	if e.Live && gen == r.Next {

@@ -105,7 +105,7 @@ func TestReindex_BacksOffAfterRepeatedDataLoss(t *testing.T) {
 	}
 
 	lost := r.Next
-	lost.Outdated = record.ReasonManualRebuild
+	lost.OrderRebuild()
 	r.StartReindexIfNeeded(one, now)
 	if r.Next == lost {
 		t.Error("got no new generation, want one at once after a manual rebuild")

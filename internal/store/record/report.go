@@ -134,7 +134,8 @@ type Event struct {
 	Removed  bool   `json:"removed,omitempty"`  // the generation was deleted from the target
 	Outdated string `json:"outdated,omitempty"` // why the generation must be replaced
 
-	Presence Presence `json:"presence,omitempty"` // see Generation.Presence
+	OutdatedKind ReindexKind `json:"outdated_kind,omitempty"`
+	Presence     Presence    `json:"presence,omitempty"` // see Generation.Presence
 
 	Mark  int64 `json:"mark,omitempty"`  // the target's data loss counter
 	Sweep int64 `json:"sweep,omitempty"` // sequence number of a sweep that was read
@@ -162,11 +163,12 @@ type Event struct {
 
 	Trace *source.Trace `json:"trace,omitempty"` // the query's dependencies
 
-	Regular     *string       `json:"regular,omitempty"`      // sets Passes.Regular
-	RequestPass string        `json:"request_pass,omitempty"` // why a pass is needed
-	Pass        *PassEvent    `json:"pass,omitempty"`
-	Drift       *Drift        `json:"drift,omitempty"`
-	LoadWork    time.Duration `json:"load_work,omitempty"` // with Live: see Generation.LoadWork
+	Regular        *string       `json:"regular,omitempty"`          // sets Passes.Regular
+	RequestPass    string        `json:"request_pass,omitempty"`     // the change that needs a pass
+	RequestPassFor PassKind      `json:"request_pass_for,omitempty"` // or else the kind of that pass
+	Pass           *PassEvent    `json:"pass,omitempty"`
+	Drift          *Drift        `json:"drift,omitempty"`
+	LoadWork       time.Duration `json:"load_work,omitempty"` // with Live: see Generation.LoadWork
 
 	Sample *SampleChange `json:"sample,omitempty"`
 	Damage *Finding      `json:"damage,omitempty"`

@@ -23,7 +23,7 @@ func (w *Writer) removeOldCopies(ctx context.Context, docs []target.Document, re
 	if len(left) == 0 || !requestsPass || w.cfg.Target.Reader == nil {
 		return nil
 	}
-	return w.cfg.Leader.Send(ctx, record.Event{Generation: w.cfg.Generation, RequestPass: record.WhyOldCopies})
+	return w.cfg.Leader.Send(ctx, record.Event{Generation: w.cfg.Generation, RequestPassFor: record.PassForOldCopies})
 }
 
 // UnremovedCopies returns the deletes that a write of docs has left to a pass.

@@ -98,7 +98,7 @@ func (cl *call) whyPassIsNeeded(gen *record.Generation, m *supervisor.Pipeline) 
 	case gen.Passes.Regular != "" && gen.Passes.RegularOnly == nil:
 		return gen.Passes.Regular, true
 	case gen.Passes.DeletesAwaitingApproval() > 0: // the rows may be back
-		return record.WhyHeld, true
+		return record.PassForHold.Reason(), true
 	case gen.RepairedStaleDocsRecently(time.Now()):
 		return "the store has drifted recently", true
 	case polls && poller.LastCatalogPollTime().Before(traced):
@@ -110,7 +110,7 @@ func (cl *call) whyPassIsNeeded(gen *record.Generation, m *supervisor.Pipeline) 
 	}
 
 	if _, damaged := cl.needOfDamage(gen); damaged {
-		return record.WhyDamage, false
+		return record.PassForDamage.Reason(), false
 	}
 	if volatileTenants(gen) != nil {
 		return whyVolatileTenants, false
@@ -175,7 +175,7 @@ func (cl *call) requestedPassID(gen *record.Generation) int {
 // requestNeededPasses adds to the pending passes what the wait needs beyond them.
 func (cl *call) requestNeededPasses(gen *record.Generation, needsNewPass bool) {
 	if needsNewPass {
-		gen.RequestCheck(record.WhyWait, source.TenantScope{})
+		gen.RequestPassFor(record.PassForWait)
 	}
 	if only := volatileTenants(gen); only != nil {
 		gen.RequestCheck(whyVolatileTenants, source.TenantScope{Only: only})

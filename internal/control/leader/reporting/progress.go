@@ -49,7 +49,7 @@ func addGenerationProgressToStatus(one *api.Store, known *record.Record, live re
 
 		if phase := gen.Phase(); phase == record.Recovering || phase == record.Repairing {
 			one.State = api.StoreLoading
-			one.Loading = &api.StoreLoadProgress{Why: record.WhyRepair, Documents: -1, Total: -1}
+			one.Loading = &api.StoreLoadProgress{Why: record.PassForLostMessages.Reason(), Repair: true, Documents: -1, Total: -1}
 		} else if phase == record.Resuming {
 			one.State = api.StoreStarting
 		}

@@ -14,7 +14,7 @@ import (
 func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 	if f := s.Loading; f != nil {
 		a := ProgressLine{Text: "is running its initial load", Share: -1}
-		if f.Why == record.WhyRepair {
+		if f.Repair {
 			a.Text = "is being repaired, because " + f.Why
 		} else if f.Why != "" {
 			a.Text = "is being reindexed, because " + f.Why

@@ -18,7 +18,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/node"
 	"github.com/kafkasync/kafkasync/internal/dev/sim"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -261,7 +260,7 @@ func TestRestart_ContinuesInterruptedStoreRepair(t *testing.T) {
 			s.start()
 			sim.Sleep(10 * time.Second)
 			s.AwaitStore(0, "the repair", func(one api.Store) bool {
-				return one.Loading != nil && one.Loading.Why == record.WhyRepair
+				return one.Loading != nil && one.Loading.Repair
 			})
 			s.terminate()
 		}
