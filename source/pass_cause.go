@@ -1,9 +1,6 @@
 package source
 
-import (
-	"slices"
-	"strings"
-)
+import "github.com/kafkasync/kafkasync/internal/lib/slicesx"
 
 // PassCause says what is known about the changes for which a store runs a pass. It is stored.
 type PassCause string
@@ -29,15 +26,5 @@ func (c PassCause) Merge(other PassCause) PassCause {
 // IsVolatileOnlyByClockOrCascade reports whether nothing else can change the query's documents
 // without an entry in the WAL or binlog.
 func (t *Trace) IsVolatileOnlyByClockOrCascade() bool {
-	clocks := []string{
-		"now()", "statement_timestamp()", "transaction_timestamp()", "clock_timestamp()", "age()",
-		"curdate()", "curtime()", "sysdate()", "unix_timestamp()",
-		"CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP", "LOCALTIME", "LOCALTIMESTAMP",
-		"UTC_DATE", "UTC_TIME", "UTC_TIMESTAMP",
-	}
-
-	return !slices.ContainsFunc(t.VolatileDespiteCascades(), func(why string) bool {
-		what := strings.TrimPrefix(strings.TrimPrefix(why, "the query uses "), "the query calls ")
-		return !slices.Contains(clocks, what)
-	})
+	return slicesx.ContainsAll(t.Clocks, t.VolatileDespiteCascades())
 }

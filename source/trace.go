@@ -82,6 +82,8 @@ type Trace struct {
 	// Volatile lists the reasons why documents can change without a WAL or binlog entry, such as
 	// "the query calls now()". Such a query needs regular passes.
 	Volatile []string `json:"volatile,omitempty"`
+	// Clocks lists those of Volatile that only read the current time.
+	Clocks []string `json:"clocks,omitempty"`
 	// Warnings are mistakes in the query that the database accepts, such as the key filter /*ids*/
 	// restricting the input of a window function.
 	Warnings []Advice `json:"warnings,omitempty"`

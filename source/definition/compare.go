@@ -26,6 +26,7 @@ type Converter func(from, to string) Conversion
 // Verdict is the result of Compare. The zero Verdict means that consumers need nothing.
 type Verdict struct {
 	Gap    string // the cause of a gap, or ""
+	Change string // Gap without source.CauseMigration
 	Kind   source.GapKind
 	Notice string // the cause of a notice, or ""
 	// RemovesRows is set if rows may be gone without a logged delete. The gap is then needed even
@@ -57,7 +58,7 @@ func Compare(before, after *Table, rule Rule, convert Converter) Verdict {
 
 	v := Verdict{RemovesRows: files.removesRows}
 	if cause := cmp.Or(compareKeys(before, after), compareColumns(before, after, rule, convert), files.cause); cause != "" {
-		v.Gap = source.CauseMigration + cause
+		v.setGap(cause)
 		v.Kind = cmp.Or(files.kind, source.GapColumns)
 		return v
 	}
@@ -69,15 +70,20 @@ func Compare(before, after *Table, rule Rule, convert Converter) Verdict {
 	return v
 }
 
+func (v *Verdict) setGap(change string) {
+	v.Change = change
+	v.Gap = source.CauseMigration + change
+}
+
 // addDeparted adds what a rule asks for after partitions with rows have left its table.
 func (v *Verdict) addDeparted(departed []uint32, policy source.NoticePolicy) {
 	switch policy {
 	case source.RepairRoutinely:
-		v.Gap = source.CauseMigration + causePartitionOut
+		v.setGap(causePartitionOut)
 		v.Kind = source.GapPartition
 		v.Partitions.Departed = departed
 	case source.ResendOnNotice:
-		v.Gap = source.CauseMigration + causePartitionOut
+		v.setGap(causePartitionOut)
 		v.Kind = source.GapPartition
 		v.Partitions = source.Partitions{}
 	case source.ShowNotices:

@@ -76,8 +76,10 @@ func (l *List) HasProblem(ids ...string) bool {
 // the check could not run. A Fault means that the pipeline would not start. The callback fills in
 // the placeholders in the Fault's suggested remedy.
 func (l *List) ReportFailure(id string, err error, fillPlaceholders func(fix string) string) {
+	var kind kafkasync.FaultKind
 	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
 	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
+		kind = fault.Kind
 		what = fault.What
 		why = cmp.Or(fault.Risk, "the pipeline does not publish all changes until this is fixed")
 		if fault.Err != nil {
@@ -87,7 +89,9 @@ func (l *List) ReportFailure(id string, err error, fillPlaceholders func(fix str
 			fix = faults.Fix{Text: fillPlaceholders(fault.Fix), SQL: fillPlaceholders(fault.SQL)}
 		}
 	}
+
 	l.report(id, kafkasync.SeverityError, why, fix, what)
+	l.problems[len(l.problems)-1].Kind = kind
 }
 
 // BackfillImpossible describes the consequence if a backfill cannot read a table.

@@ -9,6 +9,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
@@ -171,7 +172,7 @@ func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 		"the server has recorded in its binlog that changes are missing (an incident event)",
 		"changes that the server could not log",
 		server.FixNewSlot,
-	), dec.coverage.CapturedTables()...)
+	).WithKind(faultkind.NeedsRecovery), dec.coverage.CapturedTables()...)
 
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
 		return err

@@ -85,6 +85,7 @@ func storedGroups(groups []group, tenants *source.Tenants) (stored []source.Tena
 // mergeTrace extends a trace, so that it also finds the changed documents of another group.
 func mergeTrace(all, other *source.Trace) {
 	all.Volatile = slicesx.Distinct(slices.Concat(all.Volatile, other.Volatile))
+	all.Clocks = slicesx.Distinct(slices.Concat(all.Clocks, other.Clocks))
 	all.TimeZoneUse = cmp.Or(all.TimeZoneUse, other.TimeZoneUse)
 	if all.UsedIdentity != other.UsedIdentity { // the groups use different columns of a shared table
 		all.UsedIdentity = ""

@@ -36,7 +36,9 @@ func (b *binder) markQueryIfCallIsVolatile(name *sqltree.Token) bool {
 		what += ", which may read a table or the current time"
 	}
 
-	b.markQueryOpaque("the query calls " + what)
+	reason := "the query calls " + what
+	b.markQueryOpaque(reason)
+	b.noteIfClock(what, reason)
 	return true
 }
 
@@ -114,7 +116,9 @@ func (b *binder) isImpureFunctionBody(tokens []sqltree.Token, called *sqltree.To
 func (b *binder) markQueryIfTokenIsVolatile(t, after *sqltree.Token) bool {
 	what := b.describeIfVolatile(t, after)
 	if what != "" {
-		b.markQueryVolatile("the query uses " + what)
+		reason := "the query uses " + what
+		b.markQueryVolatile(reason)
+		b.noteIfClock(what, reason)
 	}
 	return what != ""
 }

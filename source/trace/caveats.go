@@ -1,12 +1,14 @@
 package trace
 
 import (
+	"slices"
+
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // caveats is what the names in a query do not tell about its result: see source.Trace.
 type caveats struct {
-	volatile, opaque, indirect []string
+	volatile, clocks, opaque, indirect []string
 
 	openViews int // how many views are being bound
 }
@@ -19,6 +21,19 @@ func (c *caveats) markQueryVolatile(reason string) {
 func (c *caveats) markQueryOpaque(reason string) {
 	c.markQueryVolatile(reason)
 	c.opaque = slicesx.AppendNew(c.opaque, reason)
+}
+
+// noteIfClock records that a reason is about the current time, if its SQL expression is.
+func (c *caveats) noteIfClock(expression, reason string) {
+	clocks := []string{
+		"now()", "statement_timestamp()", "transaction_timestamp()", "clock_timestamp()", "age()",
+		"curdate()", "curtime()", "sysdate()", "unix_timestamp()",
+		"CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP", "LOCALTIME", "LOCALTIMESTAMP",
+		"UTC_DATE", "UTC_TIME", "UTC_TIMESTAMP",
+	}
+	if slices.Contains(clocks, expression) {
+		c.clocks = slicesx.AppendNew(c.clocks, reason)
+	}
 }
 
 // addIndirectSchemas notes the schemas that a reference to r reaches without naming them.

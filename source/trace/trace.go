@@ -77,6 +77,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	}
 
 	t.Volatile = a.volatile
+	t.Clocks = a.clocks
 	t.Opaque = a.opaque
 	t.Indirect = a.indirect
 	t.ReadsSearchPath = a.readsSearchPath(in.SQL)

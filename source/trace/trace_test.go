@@ -72,6 +72,10 @@ func TestTrace_ReportsVolatileQueries(t *testing.T) {
 			if got := strings.Join(tr.Volatile, "; "); !strings.Contains(got, want) || want == "" && got != "" {
 				t.Errorf("%s: got the reasons %q, want %q", field, got, want)
 			}
+			harmless := slices.Contains([]string{"", "now()", "age()", "unix_timestamp()", "the query uses "}, want)
+			if got := tr.IsVolatileOnlyByClockOrCascade(); got != harmless {
+				t.Errorf("%s: got %t for the reasons %q, want %t for being volatile only by the clock", field, got, tr.Volatile, harmless)
+			}
 			if want == "cannot analyze" && untraced(tr) != db.either("p r", "r") {
 				t.Errorf("%s: got the untraced tables %q, want all", field, untraced(tr))
 			}

@@ -32,6 +32,14 @@ func (e *Event) ConcernsStore(name string) bool {
 	return e.Store == name || slices.Contains(e.OtherStores, name)
 }
 
+// StoreSubject returns the words with which a sentence about a store begins.
+func StoreSubject(name string) string { return "Store " + name }
+
+// TextAbout returns the text with the name of another store in place of the event's own.
+func (e *Event) TextAbout(store string) string {
+	return strings.Replace(e.Text, StoreSubject(e.Store), StoreSubject(store), 1)
+}
+
 // Likewise returns the end of an event's text, which names its other stores; "" if there are none.
 func (e *Event) Likewise() string {
 	if len(e.OtherStores) == 0 {
@@ -50,8 +58,8 @@ func EventsOfStore(all []Event, name string) []Event {
 			continue
 		}
 
-		text, namesOthers := strings.CutSuffix(e.Text, e.Likewise())
-		e.Text = strings.Replace(text, "Store "+e.Store, "Store "+name, 1)
+		text, namesOthers := strings.CutSuffix(e.TextAbout(name), e.Likewise())
+		e.Text = text
 		e.OtherStores = append([]string{e.Store}, slicesx.Without(e.OtherStores, name)...)
 		e.Store = name
 		if namesOthers { // a hidden text does not

@@ -158,7 +158,7 @@ func (j *journal) addOrMerge(e entry) {
 		if e.Store != "" && first.ConcernsStore(e.Store) {
 			break // a store's events stay in their order
 		}
-		if first.Kind != e.Kind || e.Time.Sub(first.Time).Abs() > mergeWithin || wording(&first.Event) != wording(&e.Event) {
+		if first.Kind != e.Kind || e.Time.Sub(first.Time).Abs() > mergeWithin || first.TextAbout(e.Store) != e.Text {
 			continue
 		}
 		if j.hasActionBetween(first.Time, e.Time) {
@@ -185,9 +185,6 @@ func (j *journal) hasActionBetween(a, b time.Time) bool {
 		return acts && e.Time.After(a) != e.Time.After(b)
 	})
 }
-
-// wording returns an event's text without the name of its store.
-func wording(e *api.Event) string { return strings.Replace(e.Text, "Store "+e.Store, "Store ", 1) }
 
 // addOnce adds a recorded event. A node sends it again if it has missed the leader's response.
 func (j *journal) addOnce(e api.Event) {

@@ -164,7 +164,7 @@ func (s *draftStore) traceDependencies(ctx context.Context, cfg *config.Config, 
 		if s.Query != "" { // the usual fix names the config file, which does not have the store yet
 			f.Fix = "correct " + s.queryAt.File + ", and try again"
 		}
-		err = &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
+		err = &kafkasync.Fault{Class: kafkasync.Stop, Kind: f.Kind, What: f.What, Fix: f.Fix}
 	}
 	return trace, rules, err
 }

@@ -128,7 +128,7 @@ func (l *allowList) eventText(e api.Event) string {
 	case e.ForVisitors != "":
 		return e.ForVisitors
 	case e.Store != "":
-		return "Store " + e.Store + ": " + api.Hidden
+		return api.StoreSubject(e.Store) + ": " + api.Hidden
 	case e.Pipeline != "":
 		return "Pipeline " + e.Pipeline + ": " + api.Hidden
 	}

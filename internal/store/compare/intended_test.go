@@ -17,7 +17,7 @@ const usesClock = "the query uses now()"
 // track gives the generation a query whose tables the pipeline follows.
 func (f *fixture) track(volatile ...string) {
 	gen := f.Record.Live
-	gen.Trace = &source.Trace{Fingerprint: "a", Volatile: volatile}
+	gen.Trace = &source.Trace{Fingerprint: "a", Volatile: volatile, Clocks: []string{usesClock}}
 	gen.Followed = "a"
 	if len(volatile) > 0 {
 		gen.Passes.Regular = volatile[0]

@@ -89,7 +89,7 @@ func (j *Judge) moveTo(after *definition.Table, types definition.Converter) {
 	rule := definition.RuleOf(j.selector, j.name, after, primaryKeyOf(after))
 	rule.OnlyStores = rule.OnlyStores && !j.unexplained // no statement starts their pass
 
-	why := strings.TrimPrefix(definition.Compare(before, after, rule, types).Gap, source.CauseMigration)
+	why := definition.Compare(before, after, rule, types).Change
 	switch {
 	case why == "":
 	case slices.Equal(keyColumns(before), keyColumns(after)):

@@ -161,6 +161,7 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 func invalidTableRuleFault(t *catalog.Table, err error) *kafkasync.Fault {
 	fault := faults.NewRetryableFault(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(t.ColumnNames(), ", ")))
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
+		fault.Kind = known.Kind
 		fault.What = known.What
 		fault.Fix = cmp.Or(known.Fix, fault.Fix)
 	}

@@ -60,7 +60,7 @@ func ProblemOf(s *api.Store, c *condition.Condition) Problem {
 		return p
 	}
 
-	who, about := "store "+s.Name, "Store "+s.Name
+	who, about := "store "+s.Name, api.StoreSubject(s.Name)
 	p := problemFromText(&c.Text, who)
 	p.What = c.HeadlineOf(about)
 
