@@ -18,7 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-const lastRelease = "b8bb4d81" // v0.11.0
+const lastRelease = "1e3e50db5" // v0.12.0
 
 // touchesRelease is the last release whose stores need touches, and touchRules are the rules that
 // it needs for storeQuery.

@@ -116,7 +116,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kafkasync
-          image: ghcr.io/kafkasync/kafkasync:v0.11.0
+          image: ghcr.io/kafkasync/kafkasync:v0.12.0
           args: [run, --log-format, json]
           env:
             - name: KAFKASYNC_NODE

@@ -50,7 +50,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kafkasync
-          image: ghcr.io/kafkasync/kafkasync:v0.11.0
+          image: ghcr.io/kafkasync/kafkasync:v0.12.0
           args: [stores, --log-format, json]
           env:
             - name: PGPASSWORD

@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"os"
@@ -17,6 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/migrate"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/dev/simnet"
@@ -29,9 +31,16 @@ type fixture struct {
 	Reports                   map[string]report // by the node that has won the next election
 	Groups                    []string          // the stores' consumer groups
 
+	Began, Ended time.Time // of the release's run
+	Drops        []recordedDrop
+	DeadLetters  *recordedLetters `json:"dead_letters"`
+
+	minor  int // of the release's version
 	dir    string
 	config *config.Config
 }
+
+func (f *fixture) wasRunningAt(at time.Time) bool { return !at.Before(f.Began) && !at.After(f.Ended) }
 
 // report is what the release itself has read from its directories.
 type report struct {
@@ -40,6 +49,8 @@ type report struct {
 	Gaps      []reportedGap
 	Backfills []reportedBackfill
 	Delays    []reportedDelay
+
+	ExpiredConsumers []api.ExpiredConsumer `json:"expired_consumers"`
 }
 
 type reportedPipeline struct {
@@ -49,11 +60,18 @@ type reportedPipeline struct {
 	Tables      []string
 }
 
-type reportedGap struct{ Pipeline, Table, From, To, Cause string }
+type reportedGap struct {
+	Pipeline, Table, From, To, Cause string
+
+	Turn reportedTurn // zero unless the gap is routine
+}
+
+type reportedTurn struct{ Since time.Time }
 
 type reportedBackfill struct {
 	ID              uint64
 	Pipeline, Table string
+	For             string
 	State           backfill.State
 	Rows            int64
 }
@@ -82,6 +100,9 @@ func forEachFixture(t *testing.T, test func(*testing.T, *fixture)) {
 func readFixture(t *testing.T, dir string) *fixture {
 	t.Helper()
 	f := &fixture{dir: dir}
+	if _, err := fmt.Sscanf(filepath.Base(dir), "v0.%d.", &f.minor); err != nil {
+		t.Fatal(err)
+	}
 	if err := json.Unmarshal(readFile(t, dir, "fixture.json"), f); err != nil {
 		t.Fatal(err)
 	}

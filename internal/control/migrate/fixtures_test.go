@@ -117,8 +117,10 @@ func (c *cluster) checkState(leader string) {
 
 	pipelines := new(state.Lister).Pipelines(s)
 	checkPipelines(t, pipelines, want)
-	checkGaps(t, pipelines, want)
+	checkGaps(t, pipelines, want, c.fixture.minor)
 	checkBackfills(t, pipelines, want)
+	checkDrops(t, pipelines, c.fixture)
+	checkRebuilds(t, c.nodes[leader], pipelines, want)
 	checkDelays(t, old, s, want)
 	checkDefinitions(t, old, s)
 	checkStores(t, s, c.fixture)
@@ -156,13 +158,18 @@ func checkPipelines(t *testing.T, pipelines []state.Pipeline, reported report) {
 	}
 }
 
-func checkGaps(t *testing.T, pipelines []state.Pipeline, reported report) {
+func checkGaps(t *testing.T, pipelines []state.Pipeline, reported report, minor int) {
 	t.Helper()
 	var got []reportedGap
 	for _, p := range pipelines {
 		for _, g := range p.Gaps {
-			got = append(got, reportedGap{p.Name, g.Table, string(g.From), string(g.To), g.Cause})
-			if want := expectedKind(g); g.Kind != want {
+			var turn reportedTurn // the order of routine repairs depends on it
+			if g.Routine() {
+				turn.Since = time.Unix(g.Since, 0).UTC()
+			}
+
+			got = append(got, reportedGap{p.Name, g.Table, string(g.From), string(g.To), g.Cause, turn})
+			if want := expectedKind(g, minor); g.Kind != want {
 				t.Errorf("got the gap %+v, want the kind %q", g, want)
 			}
 		}
@@ -170,15 +177,22 @@ func checkGaps(t *testing.T, pipelines []state.Pipeline, reported report) {
 	checkSameElements(t, "the gaps", got, reported.Gaps)
 }
 
+// routineTable has lost a partition with rows.
+const routineTable = "library.loans"
+
 // expectedKind derives a gap's kind from what the generator did to its table, not from its text.
-func expectedKind(g source.Gap) source.GapKind {
+func expectedKind(g source.Gap, minor int) source.GapKind {
 	switch {
+	case g.Table == routineTable:
+		return source.GapPartition
 	case g.From != "": // the lost slot; also the recreated table, as long as that had no kind
 		return source.GapMissed
 	case g.Table == "billing.invoices", g.Table == "ledger.entries":
 		return source.GapInitial
 	case g.Table == "billing.rates":
 		return source.GapRecreated
+	case g.Table == "billing.taxes" && minor >= 12: // which can tell that no row was lost
+		return source.GapColumns
 	case g.Table == "billing.taxes":
 		return source.GapMigration
 	}
@@ -200,7 +214,7 @@ func checkBackfills(t *testing.T, pipelines []state.Pipeline, reported report) {
 				continue
 			}
 
-			got = append(got, reportedBackfill{stored.ID, p.Name, b.Table, b.State, b.Rows})
+			got = append(got, reportedBackfill{stored.ID, p.Name, b.Table, b.For, b.State, b.Rows})
 			open := slices.DeleteFunc(slices.Clone(p.Gaps), func(g source.Gap) bool { return g.Table != b.Table })
 			checkSameElements(t, "the gaps of the backfill of "+b.Table, b.Gaps, open)
 		}
