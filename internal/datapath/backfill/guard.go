@@ -34,13 +34,16 @@ func (w *worker) postponeSweepIfRisky(ctx context.Context, b *activeBackfill) bo
 		b.Sent = time.Now()
 	}
 
+	// First, so that the count and the gaps that are read afterwards are at least as new.
+	isCurrent := b.lossFound.since == b.Since && w.gapWatch.hasPassed(b.lossFound.at)
+
 	count := w.copier.out.RowCount(b.Table)
 	why := w.reasonToPostponeSweep(b, count)
 	if why == nil {
 		return false
 	}
 
-	switch w.explainLoss(b, count) {
+	switch w.explainLoss(b, count, isCurrent) {
 	case explained:
 		return false
 	case undecided:
@@ -167,11 +170,12 @@ type lossFound struct {
 	inserts uint64 // the table's PublishedInsertCount
 }
 
-// explainLoss decides whether a sweep is sent although the delete guard objects.
+// explainLoss decides whether a sweep is sent although the delete guard objects. isCurrent says
+// that the stream has passed the time at which it first did.
 //
 // The gaps that the backfill began with cannot clear it. A restore may have emptied the table while
 // it was read, and the source records that gap only later.
-func (w *worker) explainLoss(b *activeBackfill, count source.RowCount) explanation {
+func (w *worker) explainLoss(b *activeBackfill, count source.RowCount, isCurrent bool) explanation {
 	if b.lossFound.since != b.Since {
 		b.lossFound = lossFound{since: b.Since, at: time.Now(), inserts: w.copier.out.PublishedInsertCount(b.Table)}
 	}
@@ -179,9 +183,7 @@ func (w *worker) explainLoss(b *activeBackfill, count source.RowCount) explanati
 		return unexplained
 	}
 
-	isCurrent := w.gapWatch.hasPassed(b.lossFound.at)
-	view := w.Repository.View() // after hasPassed, so that it has the gaps up to then
-
+	view := w.Repository.View()
 	switch {
 	case view.hasMissedChanges(b.Table):
 		return unexplained

@@ -111,6 +111,9 @@ func (r *Reader) buildReadPlan(table string, t *catalog.Table) (*readPlan, error
 		nameForFilteredRead: name + " IGNORE INDEX FOR ORDER BY (" + server.QuoteName(index.Name) + ")",
 	}
 
+	if t.Kind == "SYSTEM VERSIONED" { // the server's estimate includes the history
+		p.total = -1
+	}
 	if !canSeek(t, index) {
 		p.ifLarge = cannotSeekFault(t, index)
 	}
