@@ -12,6 +12,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// The read view and the delta yield candidates: rows that a cascade may have deleted or updated.
+// They can be wrong, because the exact snapshot of a read view is unknown. To publish the delete of
+// a row that exists would lose data. So each candidate is read again by its key, and only the
+// difference from its current state is published.
+
 // confirm reads the candidates by key, and turns them into changes.
 //
 // It first waits for all transactions that the stream has read, and not only for the parents'. One
@@ -31,7 +36,7 @@ func (f *Follower) confirm(ctx context.Context) {
 	})
 	if err != nil {
 		f.changes = nil
-		for _, p := range f.round.parts {
+		for _, p := range f.round.components {
 			f.missWork(ctx, p, err)
 		}
 		return

@@ -13,6 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// Lookups run beside the binlog stream, on SQL sessions that may idle for hours. The server closes
+// such a session after wait_timeout, which must not count as a failed lookup. And the server sends
+// a transaction's events before other sessions can see its commit, so a lookup must first wait for
+// that.
+
 // connection is a session that is opened when it is needed, and closed after any error.
 type connection struct {
 	server  server.Pinned

@@ -10,6 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
+// DDL can add, drop or rename the foreign keys that are being followed. They are read from the
+// catalog, which shows the server's present, while the stream reads its past. So each statement
+// raises two questions: which cached foreign keys it outdates, and whether the catalog had already
+// shown its result when earlier row events were processed. In that case, cascades may have been
+// overlooked.
+
 var errOlderSchema = errors.New("its tables were altered before the pipeline had read it")
 
 // impact is what a statement does to the cascades of one table.
@@ -46,19 +52,22 @@ func (f *Follower) ObserveDDL(ctx context.Context, s *ddl.Statement, normalize f
 
 	for name, i := range impacts {
 		t := f.schema.graph.tables[name]
-		if t == nil && (!i.changesKeys() || !f.Selector.Captures(name)) {
+		mayJoinGraph := i.changesKeys() && f.Selector.Captures(name)
+		if t == nil && !mayJoinGraph {
 			continue
 		}
 
 		// The catalog may already lack the key, and the statement that drops it must know of it.
-		if (i.addsKey || i.renamed && wasCascading) && f.Selector.Captures(name) {
+		inheritsKey := i.renamed && wasCascading
+		getsKey := i.addsKey || inheritsKey
+		if getsKey && f.Selector.Captures(name) {
 			f.Record.SetCascading(name, true)
 		}
 
 		f.schema.outdate(name, i)
 		r.tables = append(r.tables, name)
 		if i.created || i.dropped || i.addsKey || i.changesRows || i.changesNames() {
-			r.spoiled = append(r.spoiled, name)
+			r.unlogged = append(r.unlogged, name)
 		}
 
 		if t != nil { // an older view cannot read a table that was rebuilt
@@ -75,7 +84,8 @@ func (f *Follower) ObserveDDL(ctx context.Context, s *ddl.Statement, normalize f
 func (f *Follower) impactsOf(s *ddl.Statement, normalize func(string) string) map[string]impact {
 	impacts := map[string]impact{}
 
-	if isUnclear := s.Edit != nil && s.Edit.Unclear && s.Verb != ddl.Rows; isUnclear || s.Schema != "" {
+	isUnclear := s.Edit != nil && s.Edit.Unclear && s.Verb != ddl.Rows
+	if isUnclear || s.Schema != "" {
 		for name := range f.schema.entries {
 			if schema, _ := source.SplitName(name); isUnclear || schema == normalize(s.Schema) {
 				impacts[name] = impact{dropped: !isUnclear, renamed: isUnclear}
@@ -87,12 +97,14 @@ func (f *Follower) impactsOf(s *ddl.Statement, normalize func(string) string) ma
 		isIn := func(names []string) bool { return slices.Contains(slicesx.Map(names, normalize), name) }
 		t := f.schema.graph.tables[name]
 
+		// CREATE TABLE IF NOT EXISTS may have done nothing, so only the catalog can tell.
+		mayCreate := s.Verb == ddl.Create && !s.Proven && !f.schema.entries.exists(name)
+
 		impacts[name] = impact{
-			created: s.Verb == ddl.Create && s.Proven,
-			dropped: isIn(s.Dropped),
-			renamed: s.Verb == ddl.Rename,
-			// CREATE TABLE IF NOT EXISTS may have done nothing, so only the catalog can tell.
-			addsKey:          s.AddsCascade || s.Verb == ddl.Create && !s.Proven && !f.schema.entries.exists(name),
+			created:          s.Verb == ddl.Create && s.Proven,
+			dropped:          isIn(s.Dropped),
+			renamed:          s.Verb == ddl.Rename,
+			addsKey:          s.AddsCascade || mayCreate,
 			dropsKey:         s.MayDropForeignKey,
 			renamesKeyColumn: t != nil && s.Change != nil && slices.ContainsFunc(s.Change.Columns, t.isRenamedKeyColumn),
 			changesRows:      s.Verb == ddl.Truncate || isIn(s.Discard) || isIn(s.Repaired),
@@ -103,7 +115,10 @@ func (f *Follower) impactsOf(s *ddl.Statement, normalize func(string) string) ma
 }
 
 func (t *table) isRenamedKeyColumn(c ddl.ColumnChange) bool {
-	return c.Old != "" && c.Old != c.New && (t.hasKeyColumn(c.Old) || t.hasKeyColumn(c.New))
+	if c.Old == "" || c.Old == c.New {
+		return false
+	}
+	return t.hasKeyColumn(c.Old) || t.hasKeyColumn(c.New)
 }
 
 // outdate removes from the entries what a statement may have changed.
@@ -140,18 +155,20 @@ func (f *Follower) wasReadTooLate(name string, i impact) bool {
 	case e == nil || !f.History.IsTooNew(e.asOf) || f.schema.parentEvents == e.parentEvents:
 		return false
 	case i.dropped || i.changesNames():
-		return f.Record.IsCascading(name) || t != nil && len(t.children) > 0
+		isParent := t != nil && len(t.children) > 0
+		return f.Record.IsCascading(name) || isParent
 	}
 
 	// Only the foreign keys of captured tables are on record.
-	return i.dropsKey && (f.Record.IsCascading(name) || !f.Selector.Captures(name))
+	mayHaveCascaded := f.Record.IsCascading(name) || !f.Selector.Captures(name)
+	return i.dropsKey && mayHaveCascaded
 }
 
 // ObserveMisread must be called if earlier rows of a table may have been described wrongly.
 func (f *Follower) ObserveMisread(ctx context.Context, name string) {
 	if t := f.schema.graph.tables[name]; t != nil {
 		f.missAllOf(ctx, name)
-		f.forget(ctx, t.part, errOlderSchema)
+		f.forget(ctx, t.component, errOlderSchema)
 	}
 }
 

@@ -15,6 +15,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
+// The stream decodes only the published columns of captured tables. Following a cascade also needs
+// the columns of foreign keys, and the rows of parents that are not captured. So the row events of
+// the graph's tables are decoded a second time, with a layout that is cached until the table map
+// event changes.
+
 // TableMap stands for the table map events that differ at most in their table id.
 type TableMap struct {
 	Name    string

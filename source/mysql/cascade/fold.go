@@ -10,10 +10,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// InnoDB matches a foreign key by its collation, so the parent 'é' may have the child 'E'. The rows
+// of the delta are matched in Go, which does not have the server's collations. So the server is
+// asked for the sort key of each text, in batches, and rows are indexed by those keys.
+
 // text is a value of a column that has a collation.
 type text struct{ charset, collation, value string }
 
-// weigher asks the server how its collations see texts.
+// weigher asks the server for sort keys, which MySQL calls weight strings.
 type weigher interface {
 	// weigh returns for each text a string that all texts share which are equal to it.
 	weigh(ctx context.Context, texts []text) ([]string, error)

@@ -12,6 +12,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// Cascades must be found without stalling the binlog stream, and without letting the checkpoint
+// pass a parent whose children are not published. So row events only queue work. Between
+// transactions, the queue is worked off in rounds of batched lookups, with pauses that bound the
+// load on the server. The stream holds its checkpoint while any work is left.
+
 // Limits bounds what following costs. Whatever exceeds one of them is a miss.
 type Limits struct {
 	Rows        int           // children in one round of lookups
@@ -35,7 +40,7 @@ func DefaultLimits() Limits {
 }
 
 const (
-	// maxQueued is how many changes of parents are traced together.
+	// maxQueued is how many changes of parents have their children looked up together.
 	maxQueued = 10_000
 	// After a round, the next one waits for pauseFactor times as long, within these bounds. Other
 	// tables flow meanwhile, and the server gets fewer and larger lookups.
@@ -115,19 +120,20 @@ type Follower struct {
 	pool       *pool
 	connection connection
 	schema     schema
-	memories   memories
+	deltas     deltas
 	misses     misses
 	notices    notices
 
 	number  uint64 // of the last change that was observed
 	settled uint64 // what number was when the last transaction ended
-	// since is the number of the change after which the memories begin. It is noViews while no
-	// views are used.
+	// since is the number of the row change after which the deltas begin. It is noViews while no
+	// read views are used.
 	since uint64
-	// blinded are the parts whose memory lacks some of the open transaction.
-	blinded  []*part
-	wanted   uint64 // see mark
-	markedAt time.Time
+	// invalidated are the components whose delta is missing rows of the open transaction, so that
+	// they need a read view from after its commit.
+	invalidated []*component
+	wanted      uint64 // see watermark
+	markedAt    time.Time
 
 	round   round
 	nextAt  time.Time       // when the next round may begin
@@ -145,7 +151,7 @@ func NewFollower(o Options) *Follower {
 		pool:       newPool(o.Server, o.Limits.LockTime, g),
 		connection: connection{server: o.Server},
 		schema:     schema{graph: newGraph(), entries: entries{}},
-		memories:   memories{byPart: map[*part]*memory{}},
+		deltas:     deltas{byComponent: map[*component]*delta{}},
 		notices:    notices{addedAt: map[string]time.Time{}},
 		since:      noViews,
 		round:      newRound(o.Limits),
@@ -163,10 +169,10 @@ func (f *Follower) Start(ctx context.Context, c *server.Session, serverLogsCasca
 
 	f.activate(ctx, c)
 	f.Probe(ctx, c)
-	f.mark()
+	f.advanceWatermark()
 	_ = f.pool.tend(ctx) // Run tries again, and the status shows the error
 
-	if f.noteLacks(); !f.misses.detectsFrom.IsZero() {
+	if f.notePermanentCauses(); !f.misses.detectsFrom.IsZero() {
 		f.misses.detectsFrom = time.Now() // the stores have never relied on this stream
 	}
 }
@@ -193,7 +199,7 @@ func (f *Follower) IsBusy() bool {
 // Deadline returns when Settle has more to do, or else the zero time.
 func (f *Follower) Deadline() time.Time {
 	switch {
-	case len(f.blinded) > 0:
+	case len(f.invalidated) > 0:
 		return time.Now()
 	case f.IsBusy():
 		return f.nextAt
@@ -211,14 +217,14 @@ func (f *Follower) Settle(ctx context.Context, b *source.Batch, idle bool) (sett
 	defer func() { f.settled = f.number }()
 
 	if !f.IsBusy() {
-		if idle || len(f.blinded) > 0 || time.Since(f.markedAt) >= markInterval {
-			f.mark()
+		if idle || len(f.invalidated) > 0 || time.Since(f.markedAt) >= markInterval {
+			f.advanceWatermark()
 		}
 		return false, nil
 	}
 
 	if len(f.changes) == 0 {
-		if time.Now().Before(f.nextAt) && len(f.blinded) == 0 {
+		if time.Now().Before(f.nextAt) && len(f.invalidated) == 0 {
 			return false, nil
 		}
 		if err := f.finishRound(ctx, b); err != nil {
@@ -257,64 +263,66 @@ func (f *Follower) finishRound(ctx context.Context, b *source.Batch) error {
 	f.nextAt = time.Now().Add(min(max(pauseFactor*took, minPause), maxPause))
 	f.round = newRound(f.Limits)
 	f.commit = source.Commit{}
-	f.mark()
+	f.advanceWatermark()
 	return nil
 }
 
-// mark tells the pool that everything read so far is traced, and shrinks the memories.
-func (f *Follower) mark() {
+// advanceWatermark tells the pool that the cascades of all transactions read so far are found, and
+// shrinks the deltas.
+func (f *Follower) advanceWatermark() {
 	usesViews := f.schema.graph.links > 0 && f.gate.isOpen()
-	if !usesViews && f.since == noViews && len(f.blinded) == 0 {
+	if !usesViews && f.since == noViews && len(f.invalidated) == 0 {
 		return
 	}
 
-	if len(f.blinded) > 0 || f.since == noViews {
+	if len(f.invalidated) > 0 || f.since == noViews {
 		f.wantNewView()
 	}
-	for _, p := range f.blinded {
+	for _, p := range f.invalidated {
 		p.since = f.number
 	}
-	f.blinded = nil
+	f.invalidated = nil
 
 	switch {
 	case !usesViews:
 		f.since = noViews
-		f.memories = memories{byPart: map[*part]*memory{}}
+		f.deltas = deltas{byComponent: map[*component]*delta{}}
 		f.connection.close()
 	case f.since == noViews:
 		f.since = f.number
 	}
 
 	f.markedAt = time.Now()
-	seen := f.pool.advance(mark{number: f.number, at: f.Cursor.ReadPosition().Clone(), needed: f.since, wanted: f.wanted})
-	f.memories.shrink(f.number, seen)
+	seen := f.pool.advance(watermark{number: f.number, at: f.Cursor.ReadPosition().Clone(), needed: f.since, wanted: f.wanted})
+	f.deltas.shrink(f.number, seen)
 }
 
-// wantNewView makes the next mark ask for a view at once.
+// wantNewView makes the next watermark ask for a view at once.
 func (f *Follower) wantNewView() {
 	f.number++
 	f.wanted = f.number
 }
 
-// sinceOf returns the number up to which a view must show the changes, to be of use for a part.
-func (f *Follower) sinceOf(p *part) uint64 { return max(f.since, p.since) }
+// sinceOf returns the last row change that a read view must see, to be of use for a component.
+func (f *Follower) sinceOf(p *component) uint64 { return max(f.since, p.since) }
 
-// forget is called if the tables of a part may have changed in a way that the Follower has not
-// seen. For that part, it makes all views useless that do not show the open transaction.
-func (f *Follower) forget(ctx context.Context, p *part, why error) {
+// forget is called if the tables of a component may have changed without a row event that the
+// Follower could decode. For that component, it invalidates the read views that do not see the open
+// transaction.
+func (f *Follower) forget(ctx context.Context, p *component, why error) {
 	if f.sinceOf(p) == noViews {
 		return
 	}
 
 	f.collect(ctx, p)
-	f.memories.drop(p)
-	f.blind(p, why)
+	f.deltas.drop(p)
+	f.invalidateViews(p, why)
 }
 
-func (f *Follower) blind(p *part, why error) {
+func (f *Follower) invalidateViews(p *component, why error) {
 	if p.since != noViews {
 		p.since = noViews
-		f.blinded = append(f.blinded, p)
+		f.invalidated = append(f.invalidated, p)
 	}
-	p.blindedBy, p.blindedAt = why, time.Now()
+	p.invalidatedBy, p.invalidatedAt = why, time.Now()
 }

@@ -15,6 +15,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// Read views need GTIDs, row images with the old values of keys, and up to six connections. A
+// pipeline must not take the last connections of a production server. So the server is probed
+// periodically, with a higher threshold for starting than for continuing, which keeps the decision
+// from flapping.
+
 const (
 	probeInterval = 5 * time.Second
 	// Following begins only if its six connections leave four for backfills and the catalog, and it
@@ -35,7 +40,7 @@ func (h *hindrance) fault() kafkasync.Fault {
 	return kafkasync.Fault{What: "cascades cannot be followed, because " + h.why, Err: h.err, Fix: h.fix.Text, SQL: h.fix.SQL}
 }
 
-// gate decides whether read views may be opened. It is safe for concurrent use.
+// gate is the admission control for read views. It is safe for concurrent use.
 type gate struct {
 	insists bool // see Options
 	server  server.Info
@@ -58,8 +63,11 @@ func (g *gate) isOpen() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	return g.server.GTID && (g.insists || !g.probedAt.IsZero() && g.closedBy == nil)
+	isAllowed := g.insists || g.hasPassedProbe()
+	return g.server.GTID && isAllowed
 }
+
+func (g *gate) hasPassedProbe() bool { return !g.probedAt.IsZero() && g.closedBy == nil }
 
 // hindrance returns why the gate is closed, or nil if it is open or nothing needs it.
 func (g *gate) hindrance() *hindrance {
@@ -95,7 +103,8 @@ func (g *gate) observeError(err error) {
 // foreign key then need not wait.
 func (g *gate) probeIfDue(ctx context.Context, c *server.Session) {
 	g.mu.Lock()
-	isDue := g.probedAt.IsZero() || g.hasLinks && time.Since(g.probedAt) >= probeInterval && time.Now().After(g.retryAt)
+	isRepeatDue := g.hasLinks && time.Since(g.probedAt) >= probeInterval && time.Now().After(g.retryAt)
+	isDue := g.probedAt.IsZero() || isRepeatDue
 	g.mu.Unlock()
 	if !isDue || g.insists || !g.server.GTID {
 		return
@@ -111,7 +120,7 @@ func (g *gate) decide(found capacity, err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	wasOpen := !g.probedAt.IsZero() && g.closedBy == nil
+	wasOpen := g.hasPassedProbe()
 	g.probedAt = time.Now()
 
 	switch {

@@ -12,6 +12,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// A cascade can reach a captured table through any chain of foreign keys, so the tables form a
+// graph. A server may have thousands of tenants with the same tables, and DDL or a huge delete in
+// one must not cost the others their cascades. So state is kept, and discarded, for each connected
+// component.
+
 // graph holds the tables through which a cascade can reach a captured table, and the captured
 // tables whose foreign keys are unknown.
 type graph struct {
@@ -19,58 +24,59 @@ type graph struct {
 	links  int
 	// uncaptured are the tables without a rule whose rows can be decoded.
 	uncaptured map[string]bool
-	// opaque are the tables that any other table may change through an unknown foreign key, if a
-	// captured table then needs a repair.
-	opaque map[*table]bool
+	// unknownKeys are the tables whose foreign keys are unknown, so that a change of any table may
+	// cascade into them. It has only those through which a captured table may then need a repair.
+	unknownKeys map[*table]bool
 }
 
-// part is a set of tables that foreign keys connect, such as those of one tenant. Nothing that
-// happens to one part hinders the cascades of another.
-type part struct {
+// component is a connected component of the graph, such as the tables of one tenant. Nothing that
+// happens to one component hinders the cascades of another.
+type component struct {
 	tables []*table // sorted by name
-	// shape is the same for two parts if the rows that were read for one would serve the other.
+	// shape is a hash of the columns and keys. It is the same for two components if the rows that
+	// were read for one would serve the other.
 	shape [sha256.Size]byte
 
-	since     uint64 // like Follower.since
-	blindedBy error  // why since was last raised
-	blindedAt time.Time
+	since         uint64 // like Follower.since
+	invalidatedBy error  // why since was last raised
+	invalidatedAt time.Time
 }
 
 func newGraph() *graph {
-	return &graph{tables: map[string]*table{}, uncaptured: map[string]bool{}, opaque: map[*table]bool{}}
+	return &graph{tables: map[string]*table{}, uncaptured: map[string]bool{}, unknownKeys: map[*table]bool{}}
 }
 
-// newParts links some captured tables and their ancestors, which the entries must include.
-func newParts(all entries, captured []string, selector source.Selector) (parts []*part) {
+// newComponents links some captured tables and their ancestors, which the entries must include.
+func newComponents(all entries, captured []string, selector source.Selector) (components []*component) {
 	tables := map[string]*table{}
 	for _, name := range captured {
-		if len(all[name].keys) > 0 || all[name].isOpaque() {
+		if len(all[name].keys) > 0 || all[name].hasUnknownKeys() {
 			addTable(tables, all, name, selector)
 		}
 	}
 
 	for _, name := range slices.Sorted(maps.Keys(tables)) {
 		t := tables[name]
-		if t.part == nil {
-			parts = append(parts, new(part))
-			t.join(parts[len(parts)-1])
+		if t.component == nil {
+			components = append(components, new(component))
+			t.join(components[len(components)-1])
 		}
-		t.part.tables = append(t.part.tables, t)
+		t.component.tables = append(t.component.tables, t)
 	}
 
-	for _, p := range parts {
+	for _, p := range components {
 		p.shape = shapeOf(p.tables)
 	}
-	return parts
+	return components
 }
 
-// join assigns the table to a part, and so all that are connected with it.
-func (t *table) join(p *part) {
-	if t.part != nil {
+// join assigns the table to a component, and so all that are connected with it.
+func (t *table) join(p *component) {
+	if t.component != nil {
 		return
 	}
 
-	t.part = p
+	t.component = p
 	for _, l := range t.parents {
 		l.from.join(p)
 	}
@@ -92,7 +98,7 @@ func shapeOf(tables []*table) [sha256.Size]byte {
 	return sha256.Sum256(text)
 }
 
-func (g *graph) add(p *part) {
+func (g *graph) add(p *component) {
 	for _, t := range p.tables {
 		g.tables[t.name] = t
 		g.links += len(t.parents)
@@ -100,36 +106,37 @@ func (g *graph) add(p *part) {
 		if !t.captured && t.entry.state != hidden {
 			g.uncaptured[t.name] = true
 		}
-		if t.entry.isOpaque() && (len(t.children) > 0 || t.entry.state != hidden) {
-			g.opaque[t] = true
+		isHiddenLeaf := len(t.children) == 0 && t.entry.state == hidden
+		if t.entry.hasUnknownKeys() && !isHiddenLeaf {
+			g.unknownKeys[t] = true
 		}
 	}
 }
 
-func (g *graph) remove(p *part) {
+func (g *graph) remove(p *component) {
 	for _, t := range p.tables {
 		delete(g.tables, t.name)
 		delete(g.uncaptured, t.name)
-		delete(g.opaque, t)
+		delete(g.unknownKeys, t)
 		g.links -= len(t.parents)
 	}
 }
 
-// partsOf returns the parts that have some of the tables.
-func (g *graph) partsOf(names []string) map[*part]bool {
-	parts := map[*part]bool{}
+// componentsOf returns the components that have some of the tables.
+func (g *graph) componentsOf(names []string) map[*component]bool {
+	components := map[*component]bool{}
 	for _, name := range names {
 		if t := g.tables[name]; t != nil {
-			parts[t.part] = true
+			components[t.component] = true
 		}
 	}
-	return parts
+	return components
 }
 
 // withRelatives returns some tables and all that are connected with them, sorted.
 func (g *graph) withRelatives(names []string) []string {
 	var relatives []string
-	for p := range g.partsOf(names) {
+	for p := range g.componentsOf(names) {
 		for _, t := range p.tables {
 			relatives = append(relatives, t.name)
 		}
@@ -137,8 +144,8 @@ func (g *graph) withRelatives(names []string) []string {
 	return slicesx.SortedSet(names, relatives)
 }
 
-// problems returns why some cascades of the part are never followed, or even unknown.
-func (p *part) problems(user string) (all []kafkasync.Fault) {
+// problems returns why some cascades of the component are never followed, or even unknown.
+func (p *component) problems(user string) (all []kafkasync.Fault) {
 	for _, t := range p.tables {
 		switch t.entry.state {
 		case hidden:
@@ -158,7 +165,7 @@ func (p *part) problems(user string) (all []kafkasync.Fault) {
 	return all
 }
 
-// isOpaque reports whether the part may lack foreign keys.
-func (p *part) isOpaque() bool {
-	return slices.ContainsFunc(p.tables, func(t *table) bool { return t.entry.isOpaque() })
+// hasUnknownKeys reports whether the component may lack foreign keys.
+func (p *component) hasUnknownKeys() bool {
+	return slices.ContainsFunc(p.tables, func(t *table) bool { return t.entry.hasUnknownKeys() })
 }

@@ -13,6 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// No binlog event describes foreign keys, so they are parsed from SHOW CREATE TABLE, for each
+// captured table and all its ancestors. Any of these reads can fail for want of a privilege or a
+// connection, and none may fail the stream. So each table's entry also says how much of it is
+// known.
+
 // entry is what the catalog has said about a captured table, or about an ancestor of one.
 type entry struct {
 	state state
@@ -39,11 +44,12 @@ const (
 	unread         // the server could not be asked
 )
 
-// isOpaque reports whether the table may have foreign keys that the entry lacks.
-func (e *entry) isOpaque() bool { return e.state != shown && e.state != missing }
+// hasUnknownKeys reports whether the table may have foreign keys that the entry lacks.
+func (e *entry) hasUnknownKeys() bool { return e.state != shown && e.state != missing }
 
 func (e *entry) lacksColumns() bool {
-	return e.table == nil && (e.state == shown || e.state == unparsed)
+	isReadable := e.state == shown || e.state == unparsed
+	return e.table == nil && isReadable
 }
 
 // foreignKey is a foreign key that has an action.
@@ -163,7 +169,7 @@ func (all entries) giveUp(tables []string, why error) {
 
 			e := all[name]
 			e.outdated = false
-			if !e.isOpaque() {
+			if !e.hasUnknownKeys() {
 				e.state, e.why = unread, why
 			}
 		}

@@ -15,31 +15,37 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// lackError is a reason for a miss that holds for every such cascade, until somebody changes a
-// setting, a privilege or a table.
-type lackError string
+// A cascade whose rows cannot be found leaves stale rows in consumers and stores. Every captured
+// table that it could reach then gets a gap, and its stores get a pass. That suits a transient
+// cause, such as a restart. With a permanent cause, such as a missing privilege, every delete would
+// start a pass. Such cascades are only detected: their gaps wait longer, and the stores rely on
+// their periodic passes.
 
-func (l lackError) Error() string { return string(l) }
+// permanentError is a permanent cause of a miss: it holds for every such cascade, until somebody
+// changes a setting, a privilege or a table.
+type permanentError string
 
-func isLack(err error) bool { return errors.As(err, new(lackError)) }
+func (e permanentError) Error() string { return string(e) }
+
+func isPermanent(err error) bool { return errors.As(err, new(permanentError)) }
 
 // misses holds the cascades that could not be followed, until they are reported.
 type misses struct {
 	effects map[missedEffect]bool
-	tables  map[string]error // each with its first cause, unless that is a lack and another is not
+	tables  map[string]error // each with its first cause, but a transient one before a permanent one
 
-	// These are set if the graph has opaque tables, and any table at all has had such a change.
+	// These are set if some foreign keys are unknown, and any table at all has had such a change.
 	anyDelete, anyUpdate bool
 
-	// detectsFrom is the time from which a lack is left to the periodic passes of the stores. It
-	// is zero while the status shows no lack.
+	// detectsFrom is the time from which misses with a permanent cause are left to the periodic
+	// passes of the stores. It is zero while the status shows no such cause.
 	detectsFrom time.Time
 }
 
 type missedEffect struct {
 	effect
 
-	isLack bool
+	isPermanent bool
 }
 
 func (m *misses) empty() bool { return len(m.tables) == 0 && !m.anyUpdate }
@@ -50,7 +56,9 @@ func (m *misses) add(why error, tables ...string) {
 	}
 
 	for _, table := range tables {
-		if known := m.tables[table]; known == nil || isLack(known) && !isLack(why) {
+		known := m.tables[table]
+		isMoreUrgent := isPermanent(known) && !isPermanent(why)
+		if known == nil || isMoreUrgent {
 			m.tables[table] = why
 		}
 	}
@@ -60,7 +68,7 @@ func (m *misses) add(why error, tables ...string) {
 func (f *Follower) miss(ctx context.Context, e effect, why error, count int) {
 	f.Status.missed.Add(uint64(count))
 
-	if key := (missedEffect{e, isLack(why)}); !f.misses.effects[key] {
+	if key := (missedEffect{e, isPermanent(why)}); !f.misses.effects[key] {
 		if f.misses.effects == nil {
 			f.misses.effects = map[missedEffect]bool{}
 		}
@@ -68,37 +76,37 @@ func (f *Follower) miss(ctx context.Context, e effect, why error, count int) {
 		f.misses.add(why, e.reach()...)
 	}
 
-	// The children may now have a foreign key that neither the views nor the memory know.
+	// The children may now have a foreign key that neither the views nor the delta know.
 	if !e.deletes && e.onUpdate == cascades {
-		f.forget(ctx, e.from.part, errNoView)
+		f.forget(ctx, e.from.component, errNoView)
 	}
 }
 
-// lackDelay is how long a new lack still causes misses. It gives the stores time to learn that they
-// need periodic passes, and keeps a passing trouble from waiting a day for its repair.
-const lackDelay = time.Minute
+// permanentDelay is how long a new permanent cause counts as transient. It gives the stores time to
+// learn that they need periodic passes, and keeps a brief outage from waiting a day for its repair.
+const permanentDelay = time.Minute
 
-// noteLacks updates misses.detectsFrom.
-func (f *Follower) noteLacks() {
+// notePermanentCauses updates misses.detectsFrom.
+func (f *Follower) notePermanentCauses() {
 	switch {
 	case f.Insists || !f.Status.isIncomplete():
 		f.misses.detectsFrom = time.Time{}
 	case f.misses.detectsFrom.IsZero():
-		f.misses.detectsFrom = time.Now().Add(lackDelay)
+		f.misses.detectsFrom = time.Now().Add(permanentDelay)
 	}
 }
 
 // reportMisses gives the stores of the missed tables a pass, and their consumers a gap.
 func (f *Follower) reportMisses(ctx context.Context, b *source.Batch) error {
-	f.noteLacks()
+	f.notePermanentCauses()
 	detects := !f.misses.detectsFrom.IsZero() && !time.Now().Before(f.misses.detectsFrom)
 	commit := cmp.Or(f.commit, source.Commit{At: time.Now()})
-	f.detectThroughOpaqueTables(ctx)
+	f.detectThroughUnknownKeys(ctx)
 
 	for _, table := range slices.Sorted(maps.Keys(f.misses.tables)) {
 		switch why := f.misses.tables[table]; {
 		case !f.Coverage.Publishes(table):
-		case detects && isLack(why):
+		case detects && isPermanent(why):
 			f.recordDetected(ctx, table, why)
 		default:
 			b.Altered = append(b.Altered, source.Alteration{Table: table, Cascaded: true, Commit: commit})
@@ -110,14 +118,14 @@ func (f *Follower) reportMisses(ctx context.Context, b *source.Batch) error {
 	return f.storeNotices(ctx)
 }
 
-// detectThroughOpaqueTables records a gap for the tables that unknown foreign keys can reach.
-func (f *Follower) detectThroughOpaqueTables(ctx context.Context) {
+// detectThroughUnknownKeys records a gap for the tables that unknown foreign keys can reach.
+func (f *Follower) detectThroughUnknownKeys(ctx context.Context) {
 	if !f.misses.anyUpdate {
 		return
 	}
 
-	for t := range f.schema.graph.opaque {
-		why := lackError("the foreign keys of " + t.name + " are unknown, so any change may have cascaded")
+	for t := range f.schema.graph.unknownKeys {
+		why := permanentError("the foreign keys of " + t.name + " are unknown, so any change may have cascaded")
 		if t.mayHaveParents() {
 			f.recordDetected(ctx, t.name, why)
 		}

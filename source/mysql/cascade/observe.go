@@ -12,6 +12,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// Each row event of a table in the graph matters in two ways. As the change of a child, it must be
+// added to the delta. As the delete or key change of a parent, it must be queued for a lookup,
+// unless its flags say that foreign key checks were off, or that the server has logged the cascade.
+// An event that cannot be decoded makes the delta incomplete.
+
 // Flags of a rows event.
 const (
 	noForeignKeyChecks = 1 << 1
@@ -45,7 +50,7 @@ func (f *Follower) ObserveRows(ctx context.Context, m *TableMap, kind replicatio
 		return
 	}
 
-	mayCascade = mayCascade && (len(t.effects(deletes)) > 0 || t.isVersioned())
+	mayCascade = mayCascade && t.mayHaveEffects(deletes)
 	if !mayCascade && !f.remembers(t) {
 		return
 	}
@@ -63,7 +68,7 @@ func (f *Follower) ObserveRows(ctx context.Context, m *TableMap, kind replicatio
 		}
 	}
 	if f.remembers(t) {
-		f.forget(ctx, t.part, errNoView)
+		f.forget(ctx, t.component, errNoView)
 	}
 }
 
@@ -72,16 +77,16 @@ func (f *Follower) ObserveRows(ctx context.Context, m *TableMap, kind replicatio
 func (f *Follower) countParentEvent(deletes bool) {
 	f.schema.parentEvents++
 
-	if len(f.schema.graph.opaque) > 0 {
+	if len(f.schema.graph.unknownKeys) > 0 {
 		f.misses.anyUpdate = true
 		f.misses.anyDelete = f.misses.anyDelete || deletes
 	}
 }
 
-// remembers reports whether the memory needs the changes of a table.
+// remembers reports whether the delta needs the changes of a table.
 func (f *Follower) remembers(t *table) bool {
 	isTraceable := func(l *link) bool { return l.problem == "" }
-	return f.sinceOf(t.part) != noViews && slices.ContainsFunc(t.parents, isTraceable)
+	return f.sinceOf(t.component) != noViews && slices.ContainsFunc(t.parents, isTraceable)
 }
 
 func classify(kind replication.EventType) (inserts, deletes bool) {
@@ -107,9 +112,9 @@ func (f *Follower) observeRow(ctx context.Context, t *table, old, now row, mayCa
 	switch {
 	case !f.remembers(t):
 	case isComplete:
-		f.memories.of(t.part).remember(t, old, now, f.number)
+		f.deltas.of(t.component).remember(t, old, now, f.number)
 	default:
-		f.forget(ctx, t.part, errPartialImage)
+		f.forget(ctx, t.component, errPartialImage)
 	}
 
 	if mayCascade {
@@ -119,8 +124,8 @@ func (f *Follower) observeRow(ctx context.Context, t *table, old, now row, mayCa
 	}
 
 	switch {
-	case f.memories.total.bytes > f.Limits.MemoryBytes:
-		f.forget(ctx, f.memories.largest(), errMemoryFull)
+	case f.deltas.total.bytes > f.Limits.MemoryBytes:
+		f.forget(ctx, f.deltas.largest(), errMemoryFull)
 	case f.round.queued >= maxQueued:
 		f.collectAll(ctx)
 	}
@@ -136,7 +141,8 @@ func (t *table) complete(old, now row) bool {
 	}
 
 	return !slices.ContainsFunc(t.needed, func(slot int) bool {
-		return old != nil && old[slot].Kind == source.Absent || now != nil && now[slot].Kind == source.Absent
+		omits := func(image row) bool { return image != nil && image[slot].Kind == source.Absent }
+		return omits(old) || omits(now)
 	})
 }
 
@@ -150,7 +156,7 @@ func (f *Follower) ObserveUnreadRows(ctx context.Context, tables []string) {
 			continue
 		}
 
-		f.forget(ctx, t.part, errNoView)
+		f.forget(ctx, t.component, errNoView)
 		for _, e := range t.allEffects() {
 			f.miss(ctx, e, errStatement, 1)
 		}
@@ -161,9 +167,9 @@ func (f *Follower) ObserveUnreadRows(ctx context.Context, tables []string) {
 func (f *Follower) Tables() []string { return slices.Collect(maps.Keys(f.schema.graph.tables)) }
 
 // ObserveRollback must be called if the binlog takes back rows of the open transaction, which may
-// have replaced the true ones in the memory.
+// have replaced the true ones in the delta.
 func (f *Follower) ObserveRollback(ctx context.Context) {
-	for p, m := range f.memories.byPart {
+	for p, m := range f.deltas.byComponent {
 		if m.newest > f.settled {
 			f.forget(ctx, p, errNoView)
 		}

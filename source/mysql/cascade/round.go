@@ -14,19 +14,23 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
-// round is the work for the cascades of some consecutive transactions.
-type round struct {
-	work  map[*part]*work
-	parts []*part // in the order of their first change; some may have lost their work since
+// One query for each deleted parent would not keep up with a bulk delete. So the changes of parents
+// are queued, and their children are looked up in batches, within one budget of rows, bytes and
+// time. Each connected component succeeds or fails by itself.
 
-	queued int // the number of changes that are not traced yet
+// round is one batch of lookups, for the cascades of some consecutive transactions.
+type round struct {
+	work       map[*component]*work
+	components []*component // in the order of their first change; some may have lost their work since
+
+	queued int // the number of changes whose children are not looked up yet
 	left   budget
 	took   time.Duration
 }
 
-// work is one part's share of a round. It succeeds or fails on its own.
+// work is one component's share of a round. It succeeds or fails on its own.
 type work struct {
-	queued []parentChange  // not traced yet
+	queued []parentChange  // whose children are not looked up yet
 	before binlog.Position // the stream's position before the first of those
 
 	candidates []candidate
@@ -35,18 +39,18 @@ type work struct {
 }
 
 func newRound(l Limits) round {
-	return round{work: map[*part]*work{}, left: budget{l.Rows, l.RoundBytes}}
+	return round{work: map[*component]*work{}, left: budget{l.Rows, l.RoundBytes}}
 }
 
-func (r *round) workOf(p *part) *work {
+func (r *round) workOf(p *component) *work {
 	if r.work[p] == nil {
 		r.work[p] = &work{traced: map[effect]int{}, consulted: map[*table]bool{}}
-		r.parts = slicesx.AppendNew(r.parts, p)
+		r.components = slicesx.AppendNew(r.components, p)
 	}
 	return r.work[p]
 }
 
-// takeQueued returns the changes that a part has queued, and empties its queue.
+// takeQueued returns the changes that a component has queued, and empties its queue.
 func (r *round) takeQueued(w *work) []parentChange {
 	queued := w.queued
 	w.queued = nil
@@ -57,7 +61,7 @@ func (r *round) takeQueued(w *work) []parentChange {
 func (r *round) candidatesByTable() (tables []*table, byTable map[*table][]candidate) {
 	byTable = map[*table][]candidate{}
 
-	for _, p := range r.parts {
+	for _, p := range r.components {
 		if r.work[p] == nil {
 			continue
 		}
@@ -80,11 +84,11 @@ var (
 )
 
 func (f *Follower) queue(ctx context.Context, c parentChange) {
-	p := c.from.part
+	p := c.from.component
 
 	switch {
 	case c.problem != "":
-		f.miss(ctx, c.effect, lackError(c.problem), 1)
+		f.miss(ctx, c.effect, permanentError(c.problem), 1)
 		return
 	case f.sinceOf(p) == noViews:
 		f.miss(ctx, c.effect, f.whyNoView(p), 1)
@@ -105,27 +109,27 @@ func (f *Follower) queue(ctx context.Context, c parentChange) {
 	}
 	w.queued = append(w.queued, c)
 	f.round.queued++
-	f.memories.of(p).rememberEmptied(c)
+	f.deltas.of(p).rememberEmptied(c)
 }
 
-func (f *Follower) whyNoView(p *part) error {
+func (f *Follower) whyNoView(p *component) error {
 	switch hindrance := f.pool.hindrance(); {
 	case hindrance != nil:
-		return lackError(hindrance.why)
-	case time.Since(p.blindedAt) < viewLifetime:
-		return p.blindedBy
+		return permanentError(hindrance.why)
+	case time.Since(p.invalidatedAt) < viewLifetime:
+		return p.invalidatedBy
 	}
 	return errNoView
 }
 
 func (f *Follower) collectAll(ctx context.Context) {
-	for _, p := range f.round.parts {
+	for _, p := range f.round.components {
 		f.collect(ctx, p)
 	}
 }
 
-// collect turns the queued changes of a part into candidates.
-func (f *Follower) collect(ctx context.Context, p *part) {
+// collect turns the queued changes of a component into candidates.
+func (f *Follower) collect(ctx context.Context, p *component) {
 	w := f.round.work[p]
 	if w == nil || len(w.queued) == 0 {
 		return
@@ -164,16 +168,16 @@ func (f *Follower) collect(ctx context.Context, p *part) {
 
 	for t, derived := range r.derived.byTable {
 		for _, v := range derived {
-			f.memories.of(p).add(t, v)
+			f.deltas.of(p).add(t, v)
 		}
 	}
 	for _, e := range r.untraced {
-		f.miss(ctx, e, lackError(e.problem), 1)
+		f.miss(ctx, e, permanentError(e.problem), 1)
 	}
 }
 
-// missWork gives up all that the round has queued or traced for a part.
-func (f *Follower) missWork(ctx context.Context, p *part, why error) {
+// missWork gives up all that the round has queued or traced for a component.
+func (f *Follower) missWork(ctx context.Context, p *component, why error) {
 	w := f.round.work[p]
 	if w == nil {
 		return
@@ -188,7 +192,7 @@ func (f *Follower) missWork(ctx context.Context, p *part, why error) {
 	}
 }
 
-func (f *Follower) traceInView(ctx context.Context, p *part, queued []parentChange) (*replay, error) {
+func (f *Follower) traceInView(ctx context.Context, p *component, queued []parentChange) (*replay, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, f.Limits.RoundTime-f.round.took, errTooSlow)
 	defer cancel()
 
@@ -203,7 +207,7 @@ func (f *Follower) traceInView(ctx context.Context, p *part, queued []parentChan
 
 		wasLocked := !v.lockedSince.IsZero()
 		old := lookups{v, collations{&f.connection}, f.Status, w.consulted}
-		r, err := trace(ctx, queued, f.memories.of(p), old, f.round.left)
+		r, err := trace(ctx, queued, f.deltas.of(p), old, f.round.left)
 		f.pool.giveBack(v, err != nil && !v.survives(ctx, err))
 
 		switch {
@@ -218,7 +222,7 @@ func (f *Follower) traceInView(ctx context.Context, p *part, queued []parentChan
 	return nil, context.Cause(ctx)
 }
 
-// lookups implements oldRows, and keeps the books.
+// lookups implements oldRows, and updates the metrics and the tables that were asked about.
 type lookups struct {
 	view *view
 	weigher
@@ -236,7 +240,7 @@ func (l lookups) children(ctx context.Context, of *link, values []row, b *budget
 	// Any privilege on a table shows its definition, but the lookups need SELECT.
 	if server.HasErrorCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR) {
 		l.status.setDenied(of.child.name, true)
-		return nil, fmt.Errorf("%w: %w", lackError("a privilege is missing"), err)
+		return nil, fmt.Errorf("%w: %w", permanentError("a privilege is missing"), err)
 	}
 	if err == nil {
 		l.status.setDenied(of.child.name, false)

@@ -12,6 +12,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// The graph is a cache of the catalog, which DDL and GRANT outdate. To rebuild all of it would cost
+// a query for each table, and would discard every delta and queued change. So only the affected
+// components are read again, and one that turns out to be unchanged keeps its state.
+
 // schema is the graph, and what it was built from.
 type schema struct {
 	active  bool // false as long as the server has logged all cascades
@@ -21,7 +25,7 @@ type schema struct {
 
 	parentEvents uint64 // counts the events that may have cascaded, in any table
 
-	// The opaque tables are read again from time to time.
+	// The tables whose foreign keys are unknown are read again from time to time.
 	retries wait.DutyCycle
 	retryAt time.Time
 }
@@ -78,7 +82,7 @@ func (f *Follower) ObserveListing(ctx context.Context, tables []string) {
 
 	for name, e := range f.schema.entries {
 		switch {
-		case e.isOpaque() && retries, e.state == missing && listed[name]:
+		case e.hasUnknownKeys() && retries, e.state == missing && listed[name]:
 			e.outdated = true
 			due = append(due, name)
 			if e.state == hidden {
@@ -97,7 +101,7 @@ func (f *Follower) ObserveListing(ctx context.Context, tables []string) {
 
 	f.repairEarlierCascades(ctx, wereHidden)
 	f.pruneRecord()
-	f.noteLacks()
+	f.notePermanentCauses()
 }
 
 // pruneRecord removes the tables that have lost their foreign keys, once no statement can still
@@ -108,7 +112,9 @@ func (f *Follower) pruneRecord() {
 	}
 
 	for _, name := range f.Record.CascadingTables() {
-		if e := f.schema.entries[name]; e == nil || len(e.keys) == 0 && !e.isOpaque() && !f.History.IsAhead(e.asOf) {
+		e := f.schema.entries[name]
+		hasNoKeys := e != nil && len(e.keys) == 0 && !e.hasUnknownKeys() && !f.History.IsAhead(e.asOf)
+		if e == nil || hasNoKeys {
 			f.Record.SetCascading(name, false)
 		}
 	}
@@ -117,27 +123,31 @@ func (f *Follower) pruneRecord() {
 // rebuilding says what Follower.rebuild has to look at.
 type rebuilding struct {
 	tables []string // whose entries are new, outdated or changed
-	// spoiled are the tables whose rows have changed in a way that no event shows.
-	spoiled []string
-	listed  map[string]bool // captured tables that Coverage may not know yet
-	session *server.Session // nil for a new one
+	// unlogged are the tables whose rows have changed without row events, as by TRUNCATE.
+	unlogged []string
+	listed   map[string]bool // captured tables that Coverage may not know yet
+	session  *server.Session // nil for a new one
 }
 
-// rebuild reads what the entries of some tables lack, and replaces the parts that have changed.
+// rebuild reads what the entries of some tables lack, and replaces the components that have
+// changed.
 func (f *Follower) rebuild(ctx context.Context, r rebuilding) {
 	g, all := f.schema.graph, f.schema.entries
 	isCaptured := func(name string) bool {
-		return f.Selector.Captures(name) && (r.listed[name] || f.Coverage.Exists(name))
+		if !f.Selector.Captures(name) {
+			return false
+		}
+		return r.listed[name] || f.Coverage.Exists(name)
 	}
 
-	// A new foreign key can lead into another part, whose entries are complete.
+	// A new foreign key can lead into another component, whose entries are complete.
 	tables := g.withRelatives(r.tables)
 	captured := slicesx.Filter(tables, isCaptured)
 	f.load(ctx, r.session, captured)
 	tables = g.withRelatives(append(tables, all.linkedTo(captured)...))
 	captured = slicesx.Filter(tables, isCaptured)
 
-	f.replaceParts(ctx, g.partsOf(tables), newParts(all, captured, f.Selector), g.partsOf(r.spoiled))
+	f.replaceComponents(ctx, g.componentsOf(tables), newComponents(all, captured, f.Selector), g.componentsOf(r.unlogged))
 
 	for _, name := range tables {
 		switch {
@@ -187,16 +197,16 @@ func (f *Follower) putEntry(name string, e *entry) {
 	f.schema.entries[name] = e
 }
 
-// replaceParts replaces some parts of the graph. One that would stay the same keeps its objects,
-// its memory and its views, unless it is spoiled.
-func (f *Follower) replaceParts(ctx context.Context, old map[*part]bool, built []*part, spoiled map[*part]bool) {
+// replaceComponents replaces some components of the graph. One that would stay the same keeps its
+// objects, its delta and its views, unless its rows have changed without row events.
+func (f *Follower) replaceComponents(ctx context.Context, old map[*component]bool, built []*component, unlogged map[*component]bool) {
 	g := f.schema.graph
-	var added []*part
+	var added []*component
 
 	for _, p := range built {
-		if was := g.tables[p.tables[0].name]; was != nil && was.part.shape == p.shape && !spoiled[was.part] {
-			delete(old, was.part)
-			for i, t := range was.part.tables {
+		if was := g.tables[p.tables[0].name]; was != nil && was.component.shape == p.shape && !unlogged[was.component] {
+			delete(old, was.component)
+			for i, t := range was.component.tables {
 				t.entry, t.decoder = p.tables[i].entry, nil
 			}
 			continue
@@ -213,15 +223,15 @@ func (f *Follower) replaceParts(ctx context.Context, old map[*part]bool, built [
 	// A lookup would now find the tables as they are after the statement.
 	for p := range old {
 		f.missWork(ctx, p, errAltered)
-		f.memories.drop(p)
-		f.Status.removePart(p)
+		f.deltas.drop(p)
+		f.Status.removeComponent(p)
 		g.remove(p)
 	}
-	f.round.parts = slices.DeleteFunc(f.round.parts, func(p *part) bool { return old[p] })
+	f.round.components = slices.DeleteFunc(f.round.components, func(p *component) bool { return old[p] })
 
 	for _, p := range added {
 		g.add(p)
-		f.blind(p, errNoView)
-		f.Status.addPart(p, f.Server.Server.User)
+		f.invalidateViews(p, errNoView)
+		f.Status.addComponent(p, f.Server.Server.User)
 	}
 }

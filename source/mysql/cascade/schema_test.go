@@ -98,10 +98,10 @@ func TestFollower_DDLReplacesOnlyItsPartAndLeavesNothingBehind(t *testing.T) {
 
 func TestNewParts_SurviveKeyWhoseColumnWasJustRenamed(t *testing.T) {
 	f, _ := newTenantFollower(t)
-	parts := newParts(f.schema.entries, []string{"a.posts"}, sourcetest.Columns{"a.posts": {"renamed"}})
+	components := newComponents(f.schema.entries, []string{"a.posts"}, sourcetest.Columns{"a.posts": {"renamed"}})
 
-	if len(parts) != 1 || parts[0].tables[0].published != nil {
-		t.Errorf("got %+v, want one part, whose posts have no messages", parts)
+	if len(components) != 1 || components[0].tables[0].published != nil {
+		t.Errorf("got %+v, want one part, whose posts have no messages", components)
 	}
 }
 

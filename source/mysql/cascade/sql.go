@@ -13,6 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// A lookup searches for values that were decoded from the binlog, and its rows are compared with
+// other rows from the binlog. So a value must become an SQL literal without loss, and a selected
+// row must be decoded to the same bytes as its row event. A foreign key on a type that does not
+// allow this, such as FLOAT, is not followed.
+
 // maxValuesPerStatement keeps a condition short enough for the optimizer to use an index.
 const maxValuesPerStatement = 500
 
@@ -91,7 +96,7 @@ func (t *table) selectSQL(slots []int, values []row, limit int) string {
 }
 
 // selectRows runs a query of selectSQL, and returns the values that the binlog would have. After an
-// error that is no refusal, the session must be closed: a part of the result may be on its way.
+// error that is no refusal, the session must be closed: some of the result may be on its way.
 func (t *table) selectRows(ctx context.Context, c *server.Session, sql string, b *budget) (found []row, err error) {
 	stmt, err := c.Prepare(ctx, sql)
 	if err != nil {

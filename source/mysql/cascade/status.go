@@ -14,6 +14,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// Operators need to know which cascades are not followed, and how to change that. Stores need to
+// know whether any may go unreported, because they then keep their periodic passes. Both ask from
+// other goroutines than the stream's, and `check` asks without a stream.
+
 // maxProblems bounds a report. Thousands of tenants may all have the same one.
 const maxProblems = 10
 
@@ -22,12 +26,12 @@ const maxProblems = 10
 type Status struct {
 	followed, missed, rowsRead atomic.Uint64
 
-	mu       sync.Mutex
-	pool     *pool
-	insists  bool                         // see Options
-	problems map[string][]kafkasync.Fault // by the first table of a part
-	opaque   map[string]bool              // likewise
-	denied   map[string]bool              // the tables whose last lookup the server has denied
+	mu          sync.Mutex
+	pool        *pool
+	insists     bool                         // see Options
+	problems    map[string][]kafkasync.Fault // by the first table of a component
+	unknownKeys map[string]bool              // likewise
+	denied      map[string]bool              // the tables whose last lookup the server has denied
 }
 
 func (s *Status) attach(p *pool, insists bool) {
@@ -37,28 +41,28 @@ func (s *Status) attach(p *pool, insists bool) {
 	s.pool = p
 	s.insists = insists
 	s.problems = map[string][]kafkasync.Fault{}
-	s.opaque = map[string]bool{}
+	s.unknownKeys = map[string]bool{}
 	s.denied = map[string]bool{}
 }
 
-func (s *Status) addPart(p *part, user string) {
+func (s *Status) addComponent(p *component, user string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	if problems := p.problems(user); len(problems) > 0 {
 		s.problems[p.tables[0].name] = problems[:min(len(problems), maxProblems)]
 	}
-	if p.isOpaque() {
-		s.opaque[p.tables[0].name] = true
+	if p.hasUnknownKeys() {
+		s.unknownKeys[p.tables[0].name] = true
 	}
 }
 
-func (s *Status) removePart(p *part) {
+func (s *Status) removeComponent(p *component) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	delete(s.problems, p.tables[0].name)
-	delete(s.opaque, p.tables[0].name)
+	delete(s.unknownKeys, p.tables[0].name)
 	for _, t := range p.tables {
 		delete(s.denied, t.name)
 	}
@@ -81,7 +85,7 @@ func (s *Status) isIncomplete() bool {
 	defer s.mu.Unlock()
 
 	if s.pool == nil || s.insists {
-		return len(s.opaque) > 0
+		return len(s.unknownKeys) > 0
 	}
 	return len(s.problems) > 0 || len(s.denied) > 0 || s.pool.hindrance() != nil
 }
@@ -155,7 +159,7 @@ func Inspect(ctx context.Context, c *server.Session, selector source.Selector, c
 	}
 
 	var children []string
-	for _, p := range newParts(all, captured, selector) {
+	for _, p := range newComponents(all, captured, selector) {
 		problems = append(problems, p.problems(c.Server.User)...)
 		for _, t := range p.tables {
 			if len(t.parents) > 0 {

@@ -12,18 +12,23 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
+// To follow a foreign key takes only some columns of its two tables: those that are published,
+// those that identify a row, and those of the key. This file chooses them, decides whether a
+// foreign key can be followed at all, and derives which referential actions one action can trigger
+// further down.
+
 // table is a table of the graph.
 type table struct {
-	name     string
-	entry    *entry
-	captured bool
-	part     *part
+	name      string
+	entry     *entry
+	captured  bool
+	component *component
 
 	// columns are those of a row in this package. They begin with the columns of published.
 	columns   []catalog.Column
 	published *source.Table // nil if the table has no messages
 	key       []int         // the columns that identify a row; nil if there are none
-	needed    []int         // the columns of key and of the links
+	needed    []int         // the columns of key and of the foreign keys
 
 	parents, children []*link
 
@@ -31,7 +36,7 @@ type table struct {
 	consulted history.Stamp // of its last lookups
 }
 
-// link is a foreign key between two tables of the graph.
+// link is an edge of the graph: a foreign key from a child table to its parent.
 type link struct {
 	foreignKey
 
@@ -160,7 +165,7 @@ func (l *link) findProblem() string {
 	return ""
 }
 
-// effect is a link, and whether its parent is deleted rather than updated.
+// effect is one referential action: the ON DELETE or the ON UPDATE of a foreign key.
 type effect struct {
 	*link
 
@@ -177,7 +182,7 @@ func (e effect) action() action {
 // problemOr returns why the effect is never followed, or else another error.
 func (e effect) problemOr(err error) error {
 	if e.problem != "" {
-		return lackError(e.problem)
+		return permanentError(e.problem)
 	}
 	return err
 }
@@ -189,6 +194,12 @@ func (e effect) deletesChildren() bool { return e.deletes && e.onDelete == casca
 func (t *table) effects(deletes bool) []effect {
 	all := slicesx.Map(t.children, func(l *link) effect { return effect{l, deletes} })
 	return slicesx.Filter(all, func(e effect) bool { return e.action() != restricts })
+}
+
+// mayHaveEffects reports whether a logged delete or update can set anything off. In a
+// system-versioned table, an update may stand for a delete.
+func (t *table) mayHaveEffects(deletes bool) bool {
+	return len(t.effects(deletes)) > 0 || t.isVersioned()
 }
 
 // allEffects returns what any change of the table can set off.

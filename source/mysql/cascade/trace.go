@@ -10,6 +10,11 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// The binlog has the delete or update of a parent, but not what InnoDB then did to its descendants.
+// This file repeats InnoDB's work: it applies each referential action to the child rows as they
+// were at that moment, and recurses into their children. The rows come from the read view and the
+// delta.
+
 // parentChange is the delete or the key change of a parent, as one foreign key sees it.
 type parentChange struct {
 	effect
@@ -37,7 +42,8 @@ func (t *table) changesOf(old, now row, number uint64) (changes []parentChange) 
 			c.now = now.pick(l.fromSlots)
 		}
 
-		if !c.old.has(source.Null) && (now == nil || !slices.EqualFunc(c.old, c.now, source.Value.Equal)) {
+		losesKey := now == nil || !slices.EqualFunc(c.old, c.now, source.Value.Equal)
+		if losesKey && !c.old.has(source.Null) {
 			changes = append(changes, c)
 		}
 	}
@@ -82,9 +88,9 @@ func (b *budget) charge(r row) error {
 // one follows. But the server must be asked in batches. So a replay notes what it would have to
 // ask, and is repeated with the answers until it has no more questions: about once for each level.
 type tracer struct {
-	memory *memory
-	view   oldRows
-	limit  budget
+	delta *delta
+	view  oldRows
+	limit budget
 
 	folder  *folder
 	fetched map[*link]map[string]bool // the values whose children are in viewed
@@ -105,15 +111,18 @@ type replay struct {
 	left    budget
 }
 
+// isComplete reports whether the replay has had no question for the server.
+func (r *replay) isComplete() bool { return len(r.unfetched) == 0 && len(r.unfolded) == 0 }
+
 type visit struct {
 	effect
 
 	old, now string
 }
 
-func trace(ctx context.Context, changes []parentChange, m *memory, view oldRows, limit budget) (*replay, error) {
+func trace(ctx context.Context, changes []parentChange, m *delta, view oldRows, limit budget) (*replay, error) {
 	t := &tracer{
-		memory:  m,
+		delta:   m,
 		view:    view,
 		limit:   limit,
 		folder:  newFolder(),
@@ -123,7 +132,7 @@ func trace(ctx context.Context, changes []parentChange, m *memory, view oldRows,
 
 	for {
 		r, err := t.replay(changes, limit)
-		if err != nil || len(r.unfetched) == 0 && len(r.unfolded) == 0 {
+		if err != nil || r.isComplete() {
 			return r, err
 		}
 
@@ -220,12 +229,12 @@ func (r *replay) childrenOf(c parentChange, encoded string) (children []row) {
 	}
 
 	sets := []*versions{r.viewed, r.derived}
-	for _, s := range r.memory.segments {
+	for _, s := range r.delta.segments {
 		sets = append(sets, s.versions)
 	}
 
 	folded, _ := r.folder.fold(c.link, c.old) // fetch has asked for it
-	since := r.memory.lastEmptied(parentID{c.link, encoded}, c.number)
+	since := r.delta.lastEmptied(parentID{c.link, encoded}, c.number)
 	seen := map[string]bool{}
 
 	for _, set := range sets {
@@ -235,7 +244,7 @@ func (r *replay) childrenOf(c parentChange, encoded string) (children []row) {
 		}
 
 		for _, v := range found {
-			if v.born < since || !r.memory.isCurrentAt(c.child, v, c.number) {
+			if v.born < since || !r.delta.isCurrentAt(c.child, v, c.number) {
 				continue
 			}
 

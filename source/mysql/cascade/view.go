@@ -11,6 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// The children of a deleted parent exist only in InnoDB's undo log, which only a transaction with
+// an older snapshot can read. An open transaction has its price: it delays the purge, and its
+// metadata locks block DDL, behind which all other queries then queue. So each read view sets
+// timeouts by which the server ends it, even if this process hangs.
+
 // viewLifetime is how long a view may be used. The server ends it a second or two later.
 const viewLifetime = 25 * time.Second
 
@@ -27,14 +32,14 @@ type view struct {
 
 	lockTime time.Duration
 	opened   time.Time
-	seen     uint64          // it shows the changes up to this number
-	end      binlog.Position // it shows no transaction beyond this position
+	seen     uint64          // it sees the row changes up to this number
+	end      binlog.Position // it sees no transaction beyond this position
 
 	// These belong to whoever holds the pool's mutex, or has taken the view.
 	expires     time.Time // it must not be taken after this
 	lockedSince time.Time // zero if it holds no lock
 	taken       bool
-	rests       bool // the round that has used it is over
+	rests       bool // it holds a lock, but the round that has used it is over
 }
 
 // begin opens the read view.
@@ -146,7 +151,8 @@ type collations struct{ *connection }
 func (c collations) weigh(ctx context.Context, texts []text) (weights []string, err error) {
 	err = c.use(ctx, func(session *server.Session) error {
 		found, err := session.QueryStrings(ctx, "comparing foreign keys", weightsSQL(texts))
-		if err == nil && (len(found) != 1 || len(found[0]) != len(texts)) {
+		hasAllWeights := len(found) == 1 && len(found[0]) == len(texts)
+		if err == nil && !hasAllWeights {
 			return errors.New("comparing foreign keys: the server returned a result of the wrong size")
 		}
 

@@ -14,6 +14,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
+// A read view serves a parent's delete only if it was opened before that delete, and no earlier
+// than the delta begins. Deletes come unannounced, so views are opened in advance, and replaced as
+// the stream advances. This keeps the delta small and the purge going. If the stream lags, the few
+// views are spread over the lag.
+
 const (
 	maxViews      = 4
 	viewInterval  = time.Second     // between two views, while the stream keeps up
@@ -24,13 +29,13 @@ const (
 	openPause = 25 * time.Millisecond
 )
 
-// mark is a place between two transactions, up to which the stream has traced all cascades.
-type mark struct {
+// watermark is a place between two transactions, up to which the stream has found all cascades.
+type watermark struct {
 	number uint64 // of the last change before it
 	at     binlog.Position
 
-	needed uint64 // a view must show the changes up to this number, because the memory lacks them
-	wanted uint64 // likewise, for some of the parts
+	needed uint64 // a view must show the changes up to this number, because the delta lacks them
+	wanted uint64 // likewise, for some of the components
 }
 
 // pool keeps views open for the stream, which takes one for each round of lookups.
@@ -44,11 +49,11 @@ type pool struct {
 	control connection
 	idle    []connection
 
-	mu      sync.Mutex
-	views   []*view // the oldest first
-	mark    mark
-	opening uint64 // what the next view will show, if it is being opened; else noViews
-	problem error  // why the last view could not be opened
+	mu        sync.Mutex
+	views     []*view // the oldest first
+	watermark watermark
+	opening   uint64 // what the next view will show, if it is being opened; else noViews
+	problem   error  // why the last view could not be opened
 }
 
 // noViews is a number that no view shows.
@@ -56,22 +61,22 @@ const noViews = math.MaxUint64
 
 func newPool(s server.Pinned, lockTime time.Duration, g *gate) *pool {
 	return &pool{
-		server:   s,
-		lockTime: lockTime,
-		gate:     g,
-		wake:     make(chan struct{}, 1),
-		control:  connection{server: s},
-		mark:     mark{needed: noViews},
-		opening:  noViews,
+		server:    s,
+		lockTime:  lockTime,
+		gate:      g,
+		wake:      make(chan struct{}, 1),
+		control:   connection{server: s},
+		watermark: watermark{needed: noViews},
+		opening:   noViews,
 	}
 }
 
 // advance notes the stream's progress, and returns the number up to which all views show changes.
-func (p *pool) advance(m mark) (seen uint64) {
+func (p *pool) advance(m watermark) (seen uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
-	p.mark = m
+	p.watermark = m
 	wakes := p.wantsView()
 
 	seen = min(m.number, p.opening)
@@ -201,7 +206,7 @@ func (p *pool) needed() uint64 {
 	if !p.gate.isOpen() {
 		return noViews
 	}
-	return p.mark.needed
+	return p.watermark.needed
 }
 
 // isOff reports whether no view is of use. Then none has a problem.
@@ -238,9 +243,10 @@ func (p *pool) removeSpentViews() (spent []*view) {
 
 	ready := 0
 	for i, v := range slices.Backward(p.views) {
-		isReady := v.lockedSince.IsZero() && p.mark.at.HasReached(v.end)
-		isReplaced := isReady && ready >= p.spares() || v.rests && ready > 0
-		isSpent := v.seen < p.needed() || !time.Now().Before(v.expires) || isReplaced
+		isReady := v.lockedSince.IsZero() && p.watermark.at.HasReached(v.end)
+		isSurplus := isReady && ready >= p.spares()
+		holdsNeedlessLock := v.rests && ready > 0
+		isSpent := v.seen < p.needed() || !time.Now().Before(v.expires) || isSurplus || holdsNeedlessLock
 
 		switch {
 		case v.taken:
@@ -258,28 +264,28 @@ func (p *pool) removeSpentViews() (spent []*view) {
 // wantsView reports whether another view should be opened. The further the stream lags, the wider
 // the views are spaced, so that the few of them span the lag.
 func (p *pool) wantsView() bool {
-	if p.mark.number < p.needed() {
+	if p.watermark.number < p.needed() {
 		return false
 	}
 
-	unused := slicesx.Filter(p.views, func(v *view) bool { return v.seen >= p.mark.needed && v.lockedSince.IsZero() })
+	unused := slicesx.Filter(p.views, func(v *view) bool { return v.seen >= p.watermark.needed && v.lockedSince.IsZero() })
 	if len(unused) < p.spares() {
 		return true
 	}
 
-	ahead := slicesx.Filter(unused, func(v *view) bool { return !p.mark.at.HasReached(v.end) })
+	ahead := slicesx.Filter(unused, func(v *view) bool { return !p.watermark.at.HasReached(v.end) })
 
 	switch newest := unused[len(unused)-1]; {
-	case len(ahead) == 0 && newest.seen < p.mark.wanted:
+	case len(ahead) == 0 && newest.seen < p.watermark.wanted:
 		return true
-	case len(ahead) == 0 && newest.end.HasReached(p.mark.at):
+	case len(ahead) == 0 && newest.end.HasReached(p.watermark.at):
 		return time.Since(newest.opened) >= idleInterval
 	default:
 		return time.Since(newest.opened) >= viewInterval<<len(ahead)
 	}
 }
 
-func (p *pool) beginOpening() (m mark, wanted bool) {
+func (p *pool) beginOpening() (m watermark, wanted bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -287,8 +293,8 @@ func (p *pool) beginOpening() (m mark, wanted bool) {
 		return m, false
 	}
 
-	p.opening = p.mark.number
-	return p.mark, true
+	p.opening = p.watermark.number
+	return p.watermark, true
 }
 
 // endOpening adds a new view to the pool, unless it has become useless while it was opened.
@@ -306,9 +312,9 @@ func (p *pool) endOpening(v *view, err error) (kept bool) {
 	return true
 }
 
-// open returns a view that shows everything up to a mark. Its boundaries are read on another
+// open returns a view that shows everything up to a watermark. Its boundaries are read on another
 // connection, because inside a view MariaDB reports the view's own position.
-func (p *pool) open(ctx context.Context, m mark) (*view, error) {
+func (p *pool) open(ctx context.Context, m watermark) (*view, error) {
 	err := p.control.use(ctx, func(c *server.Session) error { return awaitVisible(ctx, c, m.at) })
 	if err != nil {
 		return nil, err

@@ -64,7 +64,7 @@ func TestPool_KeepsViewsThatLaggingStreamWillNeed(t *testing.T) {
 			p.addView(uint64(i), positionAt(t, 10*i))
 		}
 
-		p.advance(mark{number: 9, at: positionAt(t, 35)})
+		p.advance(watermark{number: 9, at: positionAt(t, 35)})
 		if _, wanted := p.beginOpening(); wanted {
 			t.Errorf("%s: got a fifth view, want at most four", flavour)
 		}
@@ -73,7 +73,7 @@ func TestPool_KeepsViewsThatLaggingStreamWillNeed(t *testing.T) {
 		if got := slicesx.Map(p.views, func(v *view) uint64 { return v.seen }); !slices.Equal(got, want) {
 			t.Errorf("%s: got the views %v, want %v", flavour, got, want)
 		}
-		if got := p.advance(mark{number: 9, at: positionAt(t, 35)}); got != want[0] {
+		if got := p.advance(watermark{number: 9, at: positionAt(t, 35)}); got != want[0] {
 			t.Errorf("%s: got a memory from change %d on, want %d", flavour, got, want[0])
 		}
 	}
@@ -81,10 +81,10 @@ func TestPool_KeepsViewsThatLaggingStreamWillNeed(t *testing.T) {
 
 func TestPool_ShowsNoViewThatBecameUselessWhileItOpened(t *testing.T) {
 	p := newOpenPool(server.MySQL)
-	p.advance(mark{number: 1, at: positionAt(t, 10)})
+	p.advance(watermark{number: 1, at: positionAt(t, 10)})
 	m, _ := p.beginOpening()
 
-	p.advance(mark{number: 2, at: positionAt(t, 11), needed: 2})
+	p.advance(watermark{number: 2, at: positionAt(t, 11), needed: 2})
 	p.endOpening(&view{seen: m.number}, nil)
 
 	if got, _ := p.describe(); got != 0 {
@@ -110,20 +110,20 @@ func TestPool_EndsUsedViewAfterItsRoundOnceAnotherIsReady(t *testing.T) {
 	}
 
 	use()
-	p.advance(mark{number: 3, at: positionAt(t, 15)})
+	p.advance(watermark{number: 3, at: positionAt(t, 15)})
 	wantSpent("before the stream has reached the other view", 0)
 
-	p.advance(mark{number: 4, at: positionAt(t, 20)})
+	p.advance(watermark{number: 4, at: positionAt(t, 20)})
 	use()
 	wantSpent("during a round", 0)
 
-	p.advance(mark{number: 5, at: positionAt(t, 21)})
+	p.advance(watermark{number: 5, at: positionAt(t, 21)})
 	wantSpent("after the round", 1)
 }
 
 func TestMemory_ShrinksToWhatNoViewShows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := memory{total: new(usage)}
+		m := delta{total: new(usage)}
 		child := &table{}
 		one := row{{Kind: source.Int, Bytes: []byte("1")}}
 

@@ -9,6 +9,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
+// A definition that was derived from DDL is only a prediction. The parser may misread a clause, the
+// server fills in defaults, and DDL with sql_log_bin = 0 is not in the binlog at all. So once
+// information_schema shows the table as of the stream's position, the two are compared. A
+// difference that no statement explains means that rows may have been decoded wrongly.
+
 // Define begins with the catalog's definition of a table that had none.
 func (j *Judge) Define(shown *catalog.Table) {
 	j.Table = fromCatalog(shown, new(definition.Table))
@@ -73,7 +78,8 @@ func (j *Judge) forgetInvisibleColumns(shown *definition.Table) {
 	j.Table = t
 }
 
-// checkOrder doubts a column in another place. It may as well have swapped names with a column.
+// checkOrder records a gap if a column has an unexpected position. It may as well have swapped
+// names with another column.
 func (j *Judge) checkOrder(predicted, shown *definition.Table, hasDecoded bool) {
 	if predicted.Binlog.Unordered {
 		return
@@ -92,12 +98,15 @@ func (j *Judge) checkOrder(predicted, shown *definition.Table, hasDecoded bool) 
 	}
 }
 
-// checkTypes judges the types that no statement has restated, and what has decoded rows.
+// checkTypes compares the types that no statement has modified, and those that have decoded rows.
 func (j *Judge) checkTypes(predicted, shown *definition.Table, hasDecoded bool) {
 	for _, was := range predicted.Columns {
 		column := shown.ColumnWithID(was.ID)
 		isRestated := restatementOf(predicted, was.ID) != nil
-		if column == nil || column.Type == was.Type && !isRestated {
+		if column == nil {
+			continue
+		}
+		if column.Type == was.Type && !isRestated {
 			continue
 		}
 
@@ -107,8 +116,9 @@ func (j *Judge) checkTypes(predicted, shown *definition.Table, hasDecoded bool) 
 		}
 
 		if !isRestated && !slices.Contains(predicted.Binlog.Added, was.ID) {
-			// A new primary key makes its columns NOT NULL without restating them.
-			to.NotNull = to.NotNull && (from.NotNull || !predicted.Binlog.Unconfirmed)
+			// A new primary key makes its columns NOT NULL without a MODIFY.
+			mayHaveJoinedKey := !from.NotNull && predicted.Binlog.Unconfirmed
+			to.NotNull = to.NotNull && !mayHaveJoinedKey
 			j.retype(definition.Restatement{Column: was.ID, Lenient: true}, to, was.Expression)
 		}
 	}

@@ -9,8 +9,12 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
 
+// Unless binlog_row_metadata is FULL, a row event has no column names, character sets or ENUM
+// labels. The catalog has those only for the table's present state, and the stream may be behind.
+// So old row events are decoded with the definition that was derived from the DDL before them.
+
 // Describe returns the columns of a definition in the form that decoding rows needs. incomplete
-// names those whose character set or labels a statement has left open.
+// names the text columns whose DDL states no character set or labels.
 func Describe(t *definition.Table) (info *rows.TableInfo, incomplete []string) {
 	info = new(rows.TableInfo)
 
@@ -48,9 +52,9 @@ func statedCharset(t ddl.ColumnType) string {
 	return t.Charset
 }
 
-// decodesAlike reports whether a predicted type has decoded the rows of the real type correctly, as
-// far as it could. The table map shows another kind of type, and the catalog supplies what a
-// statement leaves open.
+// decodesAlike reports whether a predicted type has decoded the rows of the real type correctly. It
+// ignores what is checked elsewhere: the table map event shows a different base type, and the
+// catalog supplies a character set that the DDL does not state.
 func decodesAlike(predicted, is ddl.ColumnType) bool {
 	if predicted.Name != is.Name {
 		return true
@@ -64,6 +68,7 @@ func decodesAlike(predicted, is ddl.ColumnType) bool {
 	}
 
 	isUTF8 := func(t ddl.ColumnType) bool { return strings.HasPrefix(t.Charset, "utf8") }
-	hasSameBytes := statedCharset(predicted) == "" || predicted.Charset == is.Charset || isUTF8(predicted) && isUTF8(is)
+	areBothUTF8 := isUTF8(predicted) && isUTF8(is)
+	hasSameBytes := statedCharset(predicted) == "" || predicted.Charset == is.Charset || areBothUTF8
 	return hasSameBytes && predicted.Unsigned == is.Unsigned
 }

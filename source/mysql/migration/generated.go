@@ -10,15 +10,22 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
+// When ALTER TABLE changes a column's type, the server recomputes the generated columns that read
+// it, and writes no row events. Their values can change although the column's own do not: HEX(name)
+// depends on the character set, and size + 0 on the order of an ENUM's labels.
+
 // computesAlike reports whether an expression has the same result for equal values of two types.
 // It can see a value's bytes, its collation, its digits after the point, and the number of a label.
 func computesAlike(from, to ddl.ColumnType) bool {
+	keepsLabelNumbers := from.Name == to.Name && startsWith(to.Arguments, from.Arguments)
+
 	switch {
-	case from.HasLabels() && (from.Name != to.Name || !startsWith(to.Arguments, from.Arguments)):
+	case from.HasLabels() && !keepsLabelNumbers:
 		return false
 	case isString(from):
 		hasSameBytes := from.Charset == "utf8mb3" && to.Charset == "utf8mb4"
-		return hasSameBytes || from.Charset == to.Charset && from.Collation == to.Collation
+		hasSameCollation := from.Charset == to.Charset && from.Collation == to.Collation
+		return hasSameBytes || hasSameCollation
 	case from.Name == "decimal":
 		return argument(from, 1, 0) == argument(to, 1, 0)
 	case hasFraction(from):
@@ -31,8 +38,8 @@ func startsWith(list, prefix []string) bool {
 	return len(list) >= len(prefix) && slices.Equal(list[:len(prefix)], prefix)
 }
 
-// doubtReadersOf doubts the generated columns that read a column, because the server has computed
-// them again.
+// doubtReadersOf records a gap for the generated columns that read a column, because the server has
+// computed them again.
 func (j *Judge) doubtReadersOf(id int) {
 	read := j.Table.ColumnWithID(id)
 

@@ -9,13 +9,19 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
+// A table may have no stored definition, as when it was created while the stream was behind. Its
+// row events are then decoded with today's catalog, which is a guess: DDL between those events and
+// now may have changed the table. That DDL is still ahead in the binlog. So each statement up to
+// where the binlog ended at the time of the guess is checked for whether it proves the guess wrong.
+
 const causeMisread = "the binlog lacks the table's column names (binlog_row_metadata), " +
 	"so rows were decoded with a newer table definition"
 
-// CheckGuess judges a statement that the server had already run when a guess was made. published is
-// the table as of its last rows in this stream, or nil.
+// CheckGuess judges a statement that the server had already run when the catalog was read for older
+// row events. published is the table as of its last rows in this stream, or nil.
 func (j *Judge) CheckGuess(g *definition.Guess, change *ddl.TableChange, published *source.Table) {
-	if g.UniqueIndex || g.Layout && change.ChangesLayout() || changesEncoding(change, g.Completed) {
+	hasWrongLayout := g.Layout && change.ChangesLayout()
+	if g.UniqueIndex || hasWrongLayout || changesEncoding(change, g.Completed) {
 		j.Verdict.add(source.GapMissed, causeMisread)
 	}
 
@@ -26,13 +32,14 @@ func (j *Judge) CheckGuess(g *definition.Guess, change *ddl.TableChange, publish
 	}
 }
 
-// HasDecodedRows reports whether the catalog has said how to read rows, in whole or in part.
+// HasDecodedRows reports whether row events were decoded with any metadata from the catalog.
 func HasDecodedRows(g *definition.Guess) bool { return g.Layout || len(g.Completed) > 0 }
 
-// changesEncoding reports whether a statement may give other labels or another character set to
-// columns whose last statement has left those open.
+// changesEncoding reports whether a statement may change the character set, or the ENUM or SET
+// labels, of columns for which those were taken from the catalog.
 func changesEncoding(change *ddl.TableChange, columns []string) bool {
-	if len(columns) > 0 && (change.Charset != "" || change.SetsDefaultCharset) {
+	changesTableCharset := change.Charset != "" || change.SetsDefaultCharset
+	if len(columns) > 0 && changesTableCharset {
 		return true
 	}
 
@@ -42,8 +49,8 @@ func changesEncoding(change *ddl.TableChange, columns []string) bool {
 	})
 }
 
-// mayChangeValues reports whether a statement may change a column whose earlier type is unknown,
-// beyond what the table map has shown.
+// mayChangeValues reports whether a statement may convert the values of a column. Of its earlier
+// type, only what the table map event has shown is known.
 func (j *Judge) mayChangeValues(change *ddl.TableChange, name string, published *source.Table) bool {
 	var expression string
 	if j.Table != nil && findColumn(j.Table, name) != nil {
@@ -80,7 +87,7 @@ func isAbout(c ddl.ColumnChange, name string) bool {
 	return strings.EqualFold(c.Old, name) || strings.EqualFold(c.New, name)
 }
 
-// isRestatement reports whether a clause gives a type to a column, and keeps its name.
+// isRestatement reports whether a clause is a MODIFY, or a CHANGE that keeps the name.
 func isRestatement(c ddl.ColumnChange) bool { return c.Type != nil && strings.EqualFold(c.Old, c.New) }
 
 // ApplyWithoutDefinition judges a statement on a table whose earlier definition is unknown, as for

@@ -3,8 +3,8 @@
 //
 // A statement decides names and keys at once (statement.go). It does not say which type results,
 // because that depends on the server's defaults and synonyms, so it only marks the columns that it
-// restates. The catalog later shows those types (types.go, generated.go), and whether the rest of
-// the prediction was right (catalog.go).
+// restates, with MODIFY, CHANGE or CONVERT TO. The catalog later shows those types (types.go,
+// generated.go), and whether the rest of the prediction was right (catalog.go).
 //
 // A definition can decode rows (describe.go). Without one, the catalog does, and later statements
 // are judged against that guess (guess.go).
@@ -21,6 +21,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/definition"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
+
+// ALTER TABLE can change the values or the ids of all rows without a row event. To resend the table
+// after every migration would be safe, but most migrations change no row. So the definitions before
+// and after are compared, and only a difference that consumers can see becomes a gap.
 
 // Verdict is the gap that a migration calls for, if it has a Cause.
 type Verdict struct {
@@ -150,7 +154,7 @@ func (j *Judge) CompareEarlierKey(primaryKey []string) {
 	j.FollowKey(primaryKey)
 }
 
-// retype judges a restated column, once its resulting type and expression are known.
+// retype judges a column that DDL has modified, once its resulting type and expression are known.
 func (j *Judge) retype(r definition.Restatement, to ddl.ColumnType, expression string) {
 	after := j.Table.Clone()
 	column := after.ColumnWithID(r.Column)

@@ -9,6 +9,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
+// The binlog has an ALTER TABLE only as text, and the catalog may already show later ones. So the
+// clauses are applied to the stored definition, in the order in which the server applies them. Each
+// column has an id that outlasts renames, so that a rename differs from a drop and an add.
+
 // Apply follows a statement. It judges names and keys at once, and marks the restated columns for
 // Confirm. copied means that the statement has changed the copy of an online schema change.
 func (j *Judge) Apply(change *ddl.TableChange, copied bool) {
@@ -90,7 +94,8 @@ func (j *Judge) addColumn(after *definition.Table, c ddl.ColumnChange) (id int) 
 	}
 
 	exists := findColumn(j.Table, c.New) != nil || findColumn(after, c.New) != nil
-	if c.Optional && (c.Old != "" || exists) {
+	failsItsCondition := c.Old != "" || exists // IF EXISTS, or IF NOT EXISTS
+	if c.Optional && failsItsCondition {
 		return 0
 	}
 
@@ -129,7 +134,8 @@ func place(t *definition.Table, id int, c ddl.ColumnChange) {
 	t.Columns = withoutColumn(t.Columns, id)
 
 	previous := idsOf(t, []string{c.After})[0]
-	t.Binlog.Unordered = t.Binlog.Unordered || c.After != "" && previous == 0
+	followsUnknownColumn := c.After != "" && previous == 0
+	t.Binlog.Unordered = t.Binlog.Unordered || followsUnknownColumn
 
 	at := 1 + slices.IndexFunc(t.Columns, func(other definition.Column) bool { return other.ID == previous })
 	t.Columns = slices.Insert(t.Columns, at, moved)

@@ -11,14 +11,20 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 )
 
+// Whether a new column type changes any value depends on both types and on sql_mode. A strict
+// server fails the statement at a value that does not fit, so its success proves that all did.
+// Otherwise, the server silently clips, truncates or replaces such values.
+
 // convert returns what a change of a column's type does to its values. It knows the changes that
 // keep them, and takes any other for a conversion. strict means that the statement would have
 // failed at a value that is out of range, too long or NULL.
 func convert(from, to ddl.ColumnType, strict bool) definition.Conversion {
 	// Even a strict server puts the current time in place of a NULL timestamp.
-	fillsNulls := !from.NotNull && to.NotNull && (!strict || to.Name == "timestamp")
+	replacesNulls := !strict || to.Name == "timestamp"
+	fillsNulls := !from.NotNull && to.NotNull && replacesNulls
 	numbersZeros := !from.AutoIncrement && to.AutoIncrement
-	padsDifferently := from.Zerofill != to.Zerofill || to.Zerofill && !isSameType(from, to)
+	padsToOtherWidth := to.Zerofill && !isSameType(from, to)
+	padsDifferently := from.Zerofill != to.Zerofill || padsToOtherWidth
 	losesSign := !from.Unsigned && to.Unsigned && !strict
 
 	switch {
@@ -72,7 +78,8 @@ func integerBits(t ddl.ColumnType) int {
 
 func convertInteger(from, to ddl.ColumnType, strict bool) definition.Conversion {
 	had, has := integerBits(from), integerBits(to)
-	narrows := has < had || has == had && from.Unsigned && !to.Unsigned
+	spendsBitOnSign := has == had && from.Unsigned && !to.Unsigned
+	narrows := has < had || spendsBitOnSign
 
 	switch {
 	case has == 0, narrows && !strict:

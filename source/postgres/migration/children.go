@@ -6,6 +6,10 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
+// A table with children by INHERITS is published with their rows. DDL or TRUNCATE on a child
+// therefore changes the parent's rows, but none of the parent's catalog rows. So the children's
+// data files count as the parent's.
+
 // addVersionsOfChildren makes a child's new file change the versions of its ancestors.
 func (w *Watch) addVersionsOfChildren(versions map[uint32]tableVersion, storage map[uint32]int64) {
 	for oid, version := range versions {

@@ -13,6 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
+// A new data file may come from a TRUNCATE, which the WAL has, or from a rewrite, which it lacks.
+// To tell them apart, even after a restart, takes two facts that the catalog does not keep: the
+// xmin horizon of the stored definitions, and the transactions since then that have truncated each
+// table.
+
 // maxTruncates is how many truncates of one table are remembered. A forgotten one can only cause a
 // needless gap.
 const maxTruncates = 16

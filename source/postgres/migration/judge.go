@@ -19,6 +19,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
+// The catalog shows DDL as soon as it commits, but the stream may not yet have decoded the writes
+// and truncates before it, which decide whether rows were lost. So a changed table is judged only
+// once the stream has passed the LSN at which the catalog was read. Gaps are stored before the new
+// definition, so that a crash in between repeats the comparison.
+
 // Judge stores what the stream has written. If the stream has reached the last reading, it also
 // stores that reading's gaps, notices and definitions. reached must be read before the call.
 func (w *Watch) Judge(ctx context.Context, conn *pgx.Conn, reached pglogrepl.LSN) error {

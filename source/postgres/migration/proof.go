@@ -13,6 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
+// A table or partition gets a new data file, or relfilenode, from TRUNCATE, VACUUM FULL, CLUSTER
+// and ALTER TABLE alike. Some of these keep all rows, and some change or remove rows without a
+// trace in logical decoding. A resend is always safe, but costly. So this file looks for evidence
+// that none is needed: a decoded truncate, an empty file, or rows that have kept an old xmin.
+
 // errBusy puts off a table's verdict: DDL holds a lock on one of its files or has just dropped it,
 // or other tables have used up the time.
 var errBusy = errors.New("the table is being altered")
@@ -27,7 +32,7 @@ type prover struct {
 	horizon  int64
 	// sendsTruncates is false if the table's consumers keep the rows that a TRUNCATE has removed.
 	sendsTruncates bool
-	// deadline ends the search, and leaves the other files in doubt. One query for each of
+	// deadline ends the search, and leaves the other files without proof. One query for each of
 	// thousands of partitions is too slow on a distant server.
 	deadline time.Time
 }
@@ -83,8 +88,8 @@ func (p *prover) examineFiles(ctx context.Context, after *definition.Table) erro
 	return nil
 }
 
-// proveTruncatedMember judges a parent or a child after a TRUNCATE. No message can announce that,
-// because the other tables of the family may keep their rows.
+// proveTruncatedMember judges one table of an inheritance hierarchy after a TRUNCATE. No message
+// can announce that, because the other tables may keep their rows.
 func (p *prover) proveTruncatedMember() definition.Proof {
 	if p.sendsTruncates {
 		return definition.Rewritten
@@ -96,8 +101,10 @@ func (p *prover) proveTruncatedMember() definition.Proof {
 func (p *prover) proveTable(ctx context.Context, is *definition.File, size fileSize) (definition.Proof, error) {
 	_, isTruncated := p.writes.findTruncate(is.Relation, p.observed.origins[is.Relation].writtenBy)
 
+	isRemovalLogged := isTruncated || p.observed.staysLogged
+
 	switch {
-	case size.provesEmpty(is) && (isTruncated || p.observed.staysLogged):
+	case size.provesEmpty(is) && isRemovalLogged:
 		return definition.Logged, nil
 	case isTruncated:
 		return definition.OnlyGained, nil
@@ -123,7 +130,7 @@ func (p *prover) provePartition(ctx context.Context, was definition.File, is *de
 	switch {
 	case !was.Filled: // consumers have none of its rows
 		return definition.OnlyGained, nil
-	case was.Node == 0 && (is.Node == is.Relation || from.hadFileBefore(was.Writer)):
+	case was.Node == 0 && from.keepsWrittenFile(is, was.Writer):
 		return definition.OnlyGained, nil
 	case isTruncated && truncate.reloaded && p.sendsTruncates:
 		return definition.Reloaded, nil
@@ -133,6 +140,12 @@ func (p *prover) provePartition(ctx context.Context, was definition.File, is *de
 		return definition.NoProof, nil
 	}
 	return p.proveByRows(ctx, hasOlderRowSQL, size, definition.NoProof)
+}
+
+// keepsWrittenFile reports whether a partition still has the file that got a transaction's rows. A
+// relation's first file is named after its OID.
+func (o origin) keepsWrittenFile(is *definition.File, writer uint32) bool {
+	return is.Node == is.Relation || o.hadFileBefore(writer)
 }
 
 // hadFileBefore reports whether a partition already had its present file when a transaction wrote
@@ -158,9 +171,10 @@ func (p *prover) proveByRows(ctx context.Context, query string, size fileSize, o
 // These queries take a relation's quoted name and a transaction id. The age of a frozen row's xmin
 // is arbitrary once the ids have wrapped around, and negative for one that seems yet to come.
 const (
-	// anyOlderRowSQL looks for a row from before a horizon, and returns NULL if there are no rows.
-	// TRUNCATE and ALTER TABLE leave no such row, whereas VACUUM FULL and CLUSTER keep each xmin. A
-	// horizon that is yet to come is from WAL that a failover has lost, and proves nothing.
+	// anyOlderRowSQL looks for a row whose xmin precedes a horizon, and returns NULL if there are
+	// no rows. TRUNCATE and ALTER TABLE leave no such row, whereas VACUUM FULL and CLUSTER keep
+	// each xmin. A horizon that is yet to come is from WAL that a failover has lost, and proves
+	// nothing.
 	anyOlderRowSQL = `SELECT bool_or(age(xmin) NOT BETWEEN 0 AND age('%[2]d'::xid) AND age('%[2]d'::xid) >= 0)
 		FROM (SELECT xmin FROM ONLY %[1]s LIMIT 1000) sample`
 	hasOlderRowSQL       = `SELECT coalesce((` + anyOlderRowSQL + `), false)`

@@ -13,6 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
+// Logical decoding reports no DDL, so the catalog is polled. To read the full definitions of
+// thousands of tables each time would be too slow, and a query that locks a table would queue
+// behind a migration. So a hash over the xmin of each table's catalog rows shows which tables have
+// changed, and only those are read, in one snapshot and without locks.
+
 // tableVersion changes whenever a table's definition may have. DDL gives each catalog row that it
 // writes a new xmin, whereas VACUUM and ANALYZE keep it.
 type tableVersion struct {
@@ -68,7 +73,8 @@ func queryTableVersions(ctx context.Context, conn *pgx.Conn, oids []uint32, stor
 	return versions, err
 }
 
-// observed is a table as the catalog shows it. It has no history yet, and no file is Filled.
+// observed is a table as the catalog shows it, without what only the stored definition knows:
+// former column names, and which partitions have had rows.
 type observed struct {
 	definition.Table
 

@@ -11,6 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/definition"
 )
 
+// A column's values can change without a rewrite of its table: by a cast between binary-compatible
+// types, or by ALTER TYPE on an enum or a composite type, however deeply it is nested in domains,
+// arrays and ranges. So a type is described by its structure and labels, and not by its name, whose
+// change alters no value.
+
 // firstUserOID exceeds the OIDs of all that initdb has created.
 const firstUserOID = 16384
 

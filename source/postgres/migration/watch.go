@@ -27,6 +27,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
+// Changes of the catalog must be found at a cost that does not grow with each poll of thousands of
+// tables, and no poll may outlast its timeout. So a poll first compares cheap versions, reads only
+// the tables that differ, and leaves what does not fit into its time to the next poll.
+
 const (
 	// scanPausePerTable paces the search for changed columns, whose cost grows with the tables. Up
 	// to 800 tables are searched at each poll, and 40,000 every 100 seconds.
@@ -40,7 +44,8 @@ const (
 type Table struct {
 	Name       string
 	PrimaryKey []string // as the list of captured tables has it
-	// Children count as partitions that are always filled: the WAL shows their rows as their own.
+	// Children are those by INHERITS. They count as partitions that always have rows: the WAL shows
+	// their rows as their own.
 	Children []source.Child
 }
 
@@ -53,8 +58,8 @@ type Catalog struct {
 	Storage map[uint32]int64
 }
 
-// Watch keeps the definitions of one stream's tables current. It belongs to the goroutine that polls
-// the catalog.
+// Watch keeps the definitions of one stream's tables current. It belongs to the goroutine that
+// polls the catalog.
 type Watch struct {
 	writes      *Writes
 	publication string
@@ -73,7 +78,8 @@ type Watch struct {
 	pending  *reading                // nil if no table awaits its verdict
 }
 
-// reading holds the definitions of changed tables until the stream has caught up with them.
+// reading is one read of the catalog. It holds the definitions of changed tables until the stream
+// has caught up with them.
 type reading struct {
 	catalog  Catalog
 	end      pglogrepl.LSN // past all DDL that the definitions show
@@ -247,7 +253,8 @@ func (w *Watch) readChangedTables(ctx context.Context, conn *pgx.Conn, r *readin
 			o.Key = o.KeyOf(w.selector, w.tables[oid].Name, o.primaryKey)
 
 			before := w.definitions.Get(idOf(oid))
-			if before == nil || reflect.DeepEqual(before, o.succeed(before, r.catalog.Snapshot)) && !hasUnexaminedFile(before) {
+			isUnchanged := before != nil && reflect.DeepEqual(before, o.succeed(before, r.catalog.Snapshot)) && !hasUnexaminedFile(before)
+			if before == nil || isUnchanged {
 				w.compared[oid] = r.versions[oid]
 			} else {
 				r.tables[oid] = o

@@ -11,6 +11,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/definition"
 )
 
+// A partition that is dropped or truncated needs a repair only if consumers have some of its rows.
+// One that was created, filled and dropped between two polls never shows in the catalog. So the
+// stream reports the first row that it decodes of each partition.
+
 // Writes holds what the stream has seen of the tables' files. It implements pgoutput.Observer.
 //
 // Once a partition is truncated or dropped, only the WAL shows that it had rows. So the stream's
@@ -89,7 +93,8 @@ func (w *Writes) endSave() {
 	w.saving = firstRows{}
 }
 
-// expect keeps the rows of partitions that are stored as filled from holding the position back.
+// expect keeps the rows of partitions that are stored as having had rows from holding the position
+// back.
 func (w *Writes) expect(stored []definition.File) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -10,6 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
+// A read view is a second or more older than the parent's delete. It lacks the children that were
+// inserted since, and still has those that have moved to another parent. The binlog has those
+// changes, so they are kept in a delta over the view, as in multiversion concurrency control: each
+// version of a row is valid from one change to the next. The delta is a queue of segments, and the
+// oldest is dropped once every read view sees it.
+
 // row holds the values of table.columns. It is never modified.
 type row []source.Value
 
@@ -130,73 +136,73 @@ func (vs *versions) children(l *link, folded string, f *folder) (found []version
 	return x.byValue[folded], ok
 }
 
-// segmentSpan is how long a segment of the memory is written, and so the step in which it shrinks.
+// segmentSpan is how long a segment of the delta is written, and so the step in which it shrinks.
 const segmentSpan = 500 * time.Millisecond
 
-// memories holds a memory for each part whose children were written since the oldest view began.
-type memories struct {
-	byPart map[*part]*memory
-	total  usage
+// deltas holds a delta for each component whose children were written since the oldest view began.
+type deltas struct {
+	byComponent map[*component]*delta
+	total       usage
 }
 
-// usage is what a memory, or some of it, holds.
+// usage is what a delta, or some of it, holds.
 type usage struct {
 	bytes   int
 	parents int // in segment.emptied
 }
 
-func (ms *memories) of(p *part) *memory {
-	if ms.byPart[p] == nil {
-		ms.byPart[p] = &memory{total: &ms.total}
+func (ds *deltas) of(p *component) *delta {
+	if ds.byComponent[p] == nil {
+		ds.byComponent[p] = &delta{total: &ds.total}
 	}
-	return ms.byPart[p]
+	return ds.byComponent[p]
 }
 
-func (ms *memories) drop(p *part) {
-	if m := ms.byPart[p]; m != nil {
+func (ds *deltas) drop(p *component) {
+	if m := ds.byComponent[p]; m != nil {
 		m.dropSegments(len(m.segments))
-		delete(ms.byPart, p)
+		delete(ds.byComponent, p)
 	}
 }
 
-// largest returns the part that has the most bytes.
-func (ms *memories) largest() *part {
-	return slices.MaxFunc(slices.Collect(maps.Keys(ms.byPart)), func(a, b *part) int {
-		return cmp.Compare(ms.byPart[a].bytes, ms.byPart[b].bytes)
+// largest returns the component that has the most bytes.
+func (ds *deltas) largest() *component {
+	return slices.MaxFunc(slices.Collect(maps.Keys(ds.byComponent)), func(a, b *component) int {
+		return cmp.Compare(ds.byComponent[a].bytes, ds.byComponent[b].bytes)
 	})
 }
 
-// shrink is called when the changes up to newest are traced. It drops those up to seen, which every
-// view shows.
-func (ms *memories) shrink(newest, seen uint64) {
-	for p, m := range ms.byPart {
+// shrink is called when the cascades of the changes up to newest are found. It drops the changes up
+// to seen, which every read view sees.
+func (ds *deltas) shrink(newest, seen uint64) {
+	for p, m := range ds.byComponent {
 		if m.shrink(newest, seen); len(m.segments) == 0 {
-			delete(ms.byPart, p)
+			delete(ds.byComponent, p)
 		}
 	}
 }
 
-// memory holds what has happened to the children of one part. The changes are numbered in the order
-// of the binlog.
-type memory struct {
+// delta holds the versions of one component's child rows that are newer than the oldest read view.
+// The row changes are numbered in the order of the binlog.
+type delta struct {
 	segments []*segment
 	bytes    int
-	newest   uint64 // the number of the part's last logged change
-	total    *usage // of all memories
+	newest   uint64 // the number of the component's last logged change
+	total    *usage // of all deltas
 }
 
 type segment struct {
 	*versions
 
 	replaced map[rowID][]uint64    // the logged updates and deletes of each row, in ascending order
-	emptied  map[parentID][]uint64 // likewise, the logged changes that have taken a parent's children
+	emptied  map[parentID][]uint64 // likewise, the deletes and key changes of each parent
 	began    time.Time
 	last     uint64 // the number of its last change; 0 while it is written
 	usage
 }
 
 // grow returns the segment that is being written, and accounts for more bytes in it.
-func (m *memory) grow(bytes int) *segment {
+func (m *delta) grow(bytes int) *segment {
 	if len(m.segments) == 0 || m.segments[len(m.segments)-1].last != 0 {
 		m.segments = append(m.segments, &segment{
 			versions: newVersions(),
@@ -213,10 +219,10 @@ func (m *memory) grow(bytes int) *segment {
 	return s
 }
 
-func (m *memory) add(t *table, v version) { m.grow(v.row.size()).add(t, v) }
+func (m *delta) add(t *table, v version) { m.grow(v.row.size()).add(t, v) }
 
 // remember notes a change that the binlog has. old is nil for an insert, and now for a delete.
-func (m *memory) remember(t *table, old, now row, number uint64) {
+func (m *delta) remember(t *table, old, now row, number uint64) {
 	m.newest = number
 	if now != nil {
 		m.add(t, version{now.clone(), number})
@@ -231,12 +237,12 @@ func (m *memory) remember(t *table, old, now row, number uint64) {
 }
 
 // maxEmptied bounds the parents that rememberEmptied notes. They only save work, so a purge of many
-// parents must not fill the memory with them.
+// parents must not fill the delta with them.
 const maxEmptied = 50_000
 
 // rememberEmptied notes the logged change of a parent. Its children need not be found again if the
 // application keeps reusing its key.
-func (m *memory) rememberEmptied(c parentChange) {
+func (m *delta) rememberEmptied(c parentChange) {
 	m.newest = c.number
 	if m.total.parents >= maxEmptied {
 		return
@@ -249,8 +255,8 @@ func (m *memory) rememberEmptied(c parentChange) {
 	m.total.parents++
 }
 
-// lastEmptied returns the last change before a number that has taken a parent's children, or 0.
-func (m *memory) lastEmptied(id parentID, number uint64) (last uint64) {
+// lastEmptied returns a parent's last delete or key change before a number, or 0.
+func (m *delta) lastEmptied(id parentID, number uint64) (last uint64) {
 	for _, s := range m.segments {
 		if next, _ := slices.BinarySearch(s.emptied[id], number); next > 0 {
 			last = s.emptied[id][next-1]
@@ -261,7 +267,7 @@ func (m *memory) lastEmptied(id parentID, number uint64) (last uint64) {
 
 // isCurrentAt reports whether a version may have been its row's newest at the time of a change.
 // Only a logged change ends a version, because a cascade that we have derived may not have run.
-func (m *memory) isCurrentAt(t *table, v version, number uint64) bool {
+func (m *delta) isCurrentAt(t *table, v version, number uint64) bool {
 	if v.born > number {
 		return false
 	}
@@ -274,7 +280,7 @@ func (m *memory) isCurrentAt(t *table, v version, number uint64) bool {
 	})
 }
 
-func (m *memory) shrink(newest, seen uint64) {
+func (m *delta) shrink(newest, seen uint64) {
 	if n := len(m.segments); n > 0 && m.segments[n-1].last == 0 && time.Since(m.segments[n-1].began) >= segmentSpan {
 		m.segments[n-1].last = newest
 	}
@@ -284,7 +290,7 @@ func (m *memory) shrink(newest, seen uint64) {
 	}
 }
 
-func (m *memory) dropSegments(count int) {
+func (m *delta) dropSegments(count int) {
 	for _, s := range m.segments[:count] {
 		m.bytes -= s.bytes
 		m.total.bytes -= s.bytes
