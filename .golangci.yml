@@ -134,7 +134,7 @@ linters:
         linters: [revive]
         text: exported method .* should have comment
       # main creates the root context.
-      - path: ^(cmd|bench|examples|deploy/lint|internal/dev/fixtures|internal/dev/site|internal/dev/stall|internal/dev/devstack/servers)/
+      - path: ^(cmd|bench|examples|deploy/lint|internal/dev/fixtures|internal/dev/site|internal/dev/stall|internal/dev/testplan|internal/dev/devstack/servers)/
         linters: [forbidigo, contextcheck]
         text: context\.(Background|TODO)
       # Small command-line programs that print directly to stdout.

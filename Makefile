@@ -9,7 +9,8 @@ CACHE         := $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/kafkasync
 export CGO_ENABLED := 1
 
 .PHONY: help build demo servers search-servers package try-packages docs darwin
-.PHONY: short test slow stall lint fmt compile test-servers postgres-tools
+.PHONY: short test affected affected-list slow stall lint fmt compile test-servers postgres-tools
+.PHONY: tests-cached tests-simulated tests-uncached affected-tests
 .PHONY: soak soak-busy chaos chaos-consumers clusters versions embeddings page fuzz vulncheck bench
 
 help: ## Lists the targets
@@ -60,14 +61,17 @@ $(ZIG):
 
 # The tiers that make test runs beside the unit tests. See internal/dev/tier.
 TIERS     ?= smoke
-# The areas that make slow runs.
+# The commit whose difference to the working tree make affected tests.
+BASE      ?= main
+# The areas that make slow and make affected run.
 AREA      ?= postgres mysql kafka repair migrations stores targets control simulation delivery deploy examples planted
-# The areas that it leaves out, such as deploy, which needs root and namespaces.
-SKIP      ?=
+# The areas that they leave out. By default, make affected leaves out deploy, which needs root.
+affected affected-list: SKIP ?= deploy
+AREAS      = $(filter-out $(SKIP),$(AREA))
 # RACE=-race adds the race detector.
 RACE      ?=
 # The packages that make test runs. The longest come first, or they would run alone at the end.
-PACKAGES  ?= ./e2e ./internal/dev/sim/... ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./...
+PACKAGES  ?= ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./internal/dev/sim/... ./raftstate ./...
 # How many packages run at once, and how many tests in each. These suit two cores.
 JOBS      ?= 3
 PARALLEL  ?= 3
@@ -75,7 +79,8 @@ PARALLEL  ?= 3
 TESTFLAGS ?=
 # Repeats the random choices of an earlier run. See tier.Seed.
 SEED      ?=
-# The seed of the tests' order.
+# The seed of the order of tests that are not cached. Any other value than 1 also shuffles the
+# others, and so runs them again.
 SHUFFLE   ?= 1
 
 # The gate must give the same answer for the same commit, so its seeds are fixed. The slow tests
@@ -94,10 +99,19 @@ slow-%: SHUFFLE := on
 # The race detector instruments every call, and checks every conversion of an unsafe pointer. Tests
 # run a fifth faster if other modules and the standard library, which stay cached, are inlined and
 # spared that check.
-NOT_INLINED  := $(if $(RACE),github.com/kafkasync/kafkasync/...,all)
-TEST_GOFLAGS := $(shell go env GOFLAGS) $(RACE) \
-	'-gcflags=all=-d=checkptr=0 -dwarf=false' '-gcflags=$(NOT_INLINED)=-l -dwarf=false'
-compile test-servers test slow-% lint fmt: export GOFLAGS := $(TEST_GOFLAGS)
+test_goflags = $(BASE_GOFLAGS) $(1) '-gcflags=all=-d=checkptr=0 -dwarf=false' \
+	'-gcflags=$(if $(1),github.com/kafkasync/kafkasync/...,all)=-l -dwarf=false'
+BASE_GOFLAGS := $(shell go env GOFLAGS)
+TEST_GOFLAGS := $(call test_goflags,$(RACE))
+
+# No target that starts another make may export them, because that one would add to them.
+compile bin/servers lint fmt: export GOFLAGS := $(TEST_GOFLAGS)
+tests-cached tests-uncached affected-tests slow-%: export GOFLAGS := $(TEST_GOFLAGS)
+
+# The simulation takes five times as long with the race detector. So the gate uses it only for the
+# fault loop, which is among the cached packages, and make slow always uses it.
+tests-simulated: export GOFLAGS := $(call test_goflags,)
+slow-simulation: export GOFLAGS := $(call test_goflags,-race)
 
 # By default a program built with -race sleeps for a second before it exits, and the tests run
 # hundreds of commands.
@@ -108,23 +122,53 @@ export GORACE := atexit_sleep_ms=0
 # share of one server. Not in a terminal, because Ctrl-C does not reach other sessions.
 OWN_SESSION := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
 
-# go vet is part of make lint.
-GO_TEST = go test $(OWN_SESSION) -vet=off -shuffle=$(SHUFFLE) -p $(JOBS) -parallel $(PARALLEL) $(TESTFLAGS)
+# go vet is part of make lint. Each of -exec and -shuffle switches Go's test cache off.
+GO_TEST       = go test -vet=off -p $(JOBS) -parallel $(PARALLEL) $(TESTFLAGS)
+CACHED_TEST   = $(GO_TEST) $(if $(filter-out 1,$(SHUFFLE))$(filter fresh,$(TEST_SEED)),-shuffle=$(SHUFFLE))
+UNCACHED_TEST = $(GO_TEST) $(OWN_SESSION) -shuffle=$(SHUFFLE) -count=1
+
+SHARED    = bin/servers -share kafka,opensearch
+GATE_ENV  = env TEST_TIERS=$(TIERS) DEVTEST_GATE=1 DEVTEST_LIMIT=10m
+SLOW_TEST = $(CURDIR)/$(SHARED),registry env DEVTEST_LIMIT=30m $(UNCACHED_TEST) -timeout 45m
+
+# $(call on_group,GROUP,COMMAND) appends the group's PACKAGES to the command, and is empty if there
+# are none. See internal/dev/testplan for the groups.
+on_group     = $(call on_packages,$(shell bin/testplan group $(1) $(PACKAGES))$(must_succeed),$(2))
+on_packages  = $(if $(strip $(1)),$(2) $(1))
+must_succeed = $(if $(filter-out 0,$(.SHELLSTATUS)),$(error bin/testplan has failed))
 
 short: ## The unit tests only, without servers
 	go test -short -shuffle=$(SHUFFLE) ./...
 
-test: compile test-servers ## The unit, simulated and smoke tests; CI adds RACE=-race TIERS=smoke,integration
+# One group after the other, because tests in real time need their share of the CPU.
+test: compile test-servers bin/testplan ## The unit, simulated and smoke tests; CI adds RACE=-race TIERS=smoke,integration
 	@echo 'go test: the unit tests, and the tiers $(TIERS)'
-	@bin/servers -share kafka,opensearch env TEST_TIERS=$(TIERS) DEVTEST_GATE=1 DEVTEST_LIMIT=10m \
-		$(GO_TEST) -timeout 20m $(PACKAGES)
+	@status=0; for group in cached simulated uncached; do $(MAKE) tests-$$group || status=1; done; exit $$status
+
+tests-cached tests-simulated:
+	@$(call on_group,$(@:tests-%=%),$(GATE_ENV) $(CACHED_TEST) -timeout 20m)
+
+tests-uncached:
+	@$(call on_group,uncached,$(SHARED) $(GATE_ENV) $(UNCACHED_TEST) -timeout 20m)
+
+affected: compile test-servers postgres-tools bin/testplan ## The tests of CI and the slow tests that the change since BASE=main can affect
+	@status=0; packages=$$(bin/testplan packages $(BASE)); \
+	$(MAKE) test TIERS=smoke,integration PACKAGES="$$packages" || status=1; \
+	$(MAKE) affected-tests AREAS='$(AREAS)' || status=1; \
+	exit $$status
+
+affected-tests:
+	@bin/testplan -base $(BASE) run 'gate $(AREAS)' $(SLOW_TEST)
+
+affected-list: bin/testplan ## Lists what make affected would run: whole packages, then single tests
+	@bin/testplan packages $(BASE)
+	@bin/testplan -base $(BASE) list 'gate $(AREAS)'
 
 slow: ## The tests that are too slow for CI, area by area; AREA=postgres selects one, SKIP=deploy omits one
-	@$(MAKE) --keep-going $(addprefix slow-,$(filter-out $(SKIP),$(AREA)))
+	@$(MAKE) --keep-going $(addprefix slow-,$(AREAS))
 
-slow-%: compile test-servers
-	@internal/dev/tier/area.sh $* $(CURDIR)/bin/servers -share kafka,opensearch,registry \
-		env TEST_TIERS=$* DEVTEST_LIMIT=30m $(GO_TEST) -timeout 45m
+slow-%: compile test-servers bin/testplan
+	@bin/testplan run $* $(SLOW_TEST)
 
 # These packages can upgrade Postgres, which breaks the servers that other tests have started.
 slow-migrations: postgres-tools
@@ -143,10 +187,15 @@ compile: bin/servers
 test-servers: bin/servers
 	@bin/servers -install
 
-# Go knows when it is out of date.
-.PHONY: bin/servers
+# Go knows when they are out of date.
+.PHONY: bin/servers bin/testplan
 bin/servers:
 	@go build -o $@ ./internal/dev/devstack/servers
+
+# Even make -n builds it, to print the packages of a command. It never needs the race detector.
+bin/testplan: export GOFLAGS := $(call test_goflags,)
+bin/testplan:
+	+@go build -o $@ ./internal/dev/testplan
 
 # Pinned: other versions have other rules, so make lint would depend on the machine.
 LINT_VERSION := 2.16.0

@@ -37,7 +37,7 @@ const (
 )
 
 // The areas of `make slow`. Their tests start their own servers, build binaries, or wait for real
-// timeouts. CONTRIBUTING.md says which folders belong to each.
+// timeouts. CONTRIBUTING.md says what each is about.
 const (
 	Postgres   Tier = "postgres"
 	MySQL      Tier = "mysql"
