@@ -69,6 +69,9 @@ type Message struct {
 	// Routine is set on the messages of a routine repair, including its sweep. Such a backfill
 	// follows a partition that has left its table, or a cascade that was not followed.
 	Routine bool
+	// Installation is the random id of the kafkasync installation that has published the message.
+	// It is "" with the embedded broker, and in messages from before v0.13.0.
+	Installation string
 
 	// Extra holds the headers that this release does not know, which a newer release may have
 	// written. They follow the known headers. Code that republishes a message must keep them.
@@ -96,6 +99,9 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 	add("table", append(buf, m.Table...))
 	add("ts", strconv.AppendInt(buf, m.Committed.UnixMilli(), 10))
 
+	if m.Installation != "" {
+		add("installation", append(buf, m.Installation...))
+	}
 	if m.Pos != "" {
 		add("pos", append(buf, m.Pos...))
 	}
@@ -134,6 +140,8 @@ func (m *Message) SetHeader(key string, value []byte) error {
 		m.Pipeline = string(value)
 	case "table":
 		m.Table = string(value)
+	case "installation":
+		m.Installation = string(value)
 	case "pos":
 		m.Pos = string(value)
 	case "dropped":

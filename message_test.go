@@ -47,6 +47,7 @@ func messages() map[string]kafkasync.Message {
 			m.Op, m.Delay, m.Pos, m.Xid = kafkasync.Refreshed, 0, "", 0
 			m.Routine = true
 		}),
+		"installation": with(func(m *kafkasync.Message) { m.Installation = "7Q2MZK4XW3BN5YTR6HJD2VCP4F" }),
 		"limits": with(func(m *kafkasync.Message) {
 			m.Seq, m.Pipeline, m.Table = 1<<53-1, "größe", "public.\"größe\""
 			m.Committed, m.Delay, m.Xid = time.UnixMilli(0).UTC(), 7*24*time.Hour, math.MaxUint32
@@ -55,7 +56,9 @@ func messages() map[string]kafkasync.Message {
 }
 
 // The order of the kinds in the golden file.
-var kinds = []string{"instant", "delayed", "both", "created", "deleted", "truncate", "backfill", "sweep", "routine", "limits"}
+var kinds = []string{
+	"instant", "delayed", "both", "created", "deleted", "truncate", "backfill", "sweep", "routine", "limits", "installation",
+}
 
 func TestAppendHeaders_MatchesGoldenFile(t *testing.T) {
 	var got strings.Builder

@@ -255,6 +255,8 @@ type jsonMessage struct {
 	Routine bool   `json:"routine,omitempty"`
 	Sweep   int64  `json:"sweep,omitempty"`
 	Dropped bool   `json:"dropped,omitempty"`
+
+	Installation string `json:"installation,omitempty"`
 }
 
 // writeMessageJSON prints a message as one line of JSON.
@@ -278,6 +280,8 @@ func newJSONMessage(m *kafkasync.Message) jsonMessage {
 		Routine:   m.Routine,
 		Sweep:     m.Sweep,
 		Dropped:   m.Dropped,
+
+		Installation: m.Installation,
 	}
 
 	r.Key, r.Value = keyAndValueForJSON(m.Key, m.Value)

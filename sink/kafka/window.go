@@ -102,7 +102,7 @@ func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message,
 func sameHeadersExceptSeq(m, before *kafkasync.Message) bool {
 	return m.Op == before.Op && m.Table == before.Table && m.Pos == before.Pos && m.Committed.Equal(before.Committed) &&
 		m.Delay == before.Delay && m.Delayed == before.Delayed && m.Sweep == before.Sweep && m.For == before.For &&
-		m.Routine == before.Routine && m.Dropped == before.Dropped &&
+		m.Routine == before.Routine && m.Dropped == before.Dropped && m.Installation == before.Installation &&
 		m.Xid == before.Xid && m.Pipeline == before.Pipeline && len(m.Extra)+len(before.Extra) == 0
 }
 

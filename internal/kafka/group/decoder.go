@@ -11,7 +11,7 @@ import (
 type Decoder struct {
 	strings map[string]string
 	// The previous message's values, which the next message usually repeats.
-	pipeline, table, pos string
+	pipeline, table, installation, pos string
 }
 
 // Bit flags that track which required headers the decoder has seen. A valid message has each of
@@ -61,6 +61,8 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 		case "table":
 			is = hasTable
 			m.Table = d.internIfChanged(&d.table, h.Value)
+		case "installation":
+			m.Installation = d.internIfChanged(&d.installation, h.Value)
 		case "dropped":
 			m.Dropped = true
 		case "for":

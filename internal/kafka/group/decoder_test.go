@@ -60,6 +60,8 @@ func TestDecoder_ReadsEveryHeaderIntoItsField(t *testing.T) {
 		For:       "indexer",
 		Routine:   true,
 		Xid:       1 << 31,
+
+		Installation: "7Q2MZK4XW3BN5YTR6HJD2VCP4F",
 	}
 	written, _ := want.AppendHeaders(nil, nil)
 
