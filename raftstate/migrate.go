@@ -1,19 +1,12 @@
 package raftstate
 
 import (
-	"cmp"
 	"context"
 	"fmt"
-	"slices"
-	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/lib/format"
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
-
-// maxConcurrentRewrites is how many commands of a migration wait for a quorum together. There can
-// be one for each table.
-const maxConcurrentRewrites = 256
 
 // maxMigrationSteps keeps a faulty Migration from filling the disks with commands.
 const maxMigrationSteps = 10
@@ -57,19 +50,7 @@ func (n *Node) runMigrationStep(ctx context.Context) error {
 		commands = append(commands, state.PutFormat(format.Number))
 	}
 
-	for batch := range slices.Chunk(commands, maxConcurrentRewrites) {
-		errs := make([]error, len(batch))
-		var writes sync.WaitGroup
-		for i, c := range batch {
-			writes.Go(func() { _, errs[i] = n.appendCommand(ctx, c) })
-		}
-		writes.Wait()
-
-		if err := cmp.Or(errs...); err != nil {
-			return err
-		}
-	}
-	return nil
+	return storeConcurrently(ctx, commands, n.appendCommand)
 }
 
 func (m *stateMachine) isMigrated() bool {

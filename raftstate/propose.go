@@ -1,12 +1,15 @@
 package raftstate
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
@@ -39,6 +42,26 @@ func (n *Node) putFenced(ctx context.Context, c state.Put, epoch uint64) error {
 	c.Epoch = epoch
 	_, err := n.propose(ctx, c)
 	return err
+}
+
+// maxConcurrentCommands is how many commands wait for a quorum together. There can be one for each
+// table.
+const maxConcurrentCommands = 256
+
+// storeConcurrently stores commands in any order. Raft replicates concurrent ones in one round trip.
+func storeConcurrently(
+	ctx context.Context, commands []state.Command, store func(context.Context, state.Command) (state.PipelineState, error),
+) error {
+	for batch := range slices.Chunk(commands, maxConcurrentCommands) {
+		errs := slicesx.MapConcurrently(batch, func(c state.Command) error {
+			_, err := store(ctx, c)
+			return err
+		})
+		if err := cmp.Or(errs...); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // appendCommand is propose without the wait for the migration.

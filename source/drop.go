@@ -43,6 +43,8 @@ const (
 	DropDuringGap   DropState = "during-gap"   // another table has a guarded gap
 	DropOtherTables DropState = "other-tables" // its topic has other tables
 	DropMixedTopic  DropState = "mixed"        // its topic has another database's rows
+	DropOtherWriter DropState = "other-writer" // its topic has another installation's messages
+	DropUnreadable  DropState = "unreadable"   // its topic may have such messages
 	DropCompacted   DropState = "compacted"    // its topic takes no truncate
 )
 

@@ -90,7 +90,8 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	root.AddCommand(
 		newInitCmd(), newCheckCmd(), newRunCmd(), newRunStoresCmd(), newReloadCmd(),
 		newStatusCmd(), newEventsCmd(), newAcknowledgeLostMessagesCmd(),
-		newStoreCmd(), newPipelineCmd(), newRecoverCmd(), newPositionCmd(), newBackfillCmd(), newGapCmd(), newTableCmd(), newMemberCmd(),
+		newStoreCmd(), newPipelineCmd(), newRecoverCmd(), newAdoptCmd(), newPositionCmd(),
+		newBackfillCmd(), newGapCmd(), newTableCmd(), newMemberCmd(),
 		newConsumeCmd(), newConsumerCmd(), newDLQCmd(),
 		newDemoCmd(), newVersionCmd(), newManPagesCmd(),
 	)

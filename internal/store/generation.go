@@ -121,6 +121,8 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 		Clock:      &s.leader.clock,
 		OnLag:      s.leader.wakeTasks.Broadcast,
 		Logger:     s.cfg.Logger,
+
+		Installation: s.leader.CachedState().Installation,
 	})
 
 	scanning := &compare.Config{

@@ -164,6 +164,7 @@ func (s *State) PutsToDeletePipeline(pipeline string) (puts []Put) {
 		DefinitionsHorizonBucket().name,
 		NoticesBucket().name,
 		DeferredRowsBucket().name,
+		InheritancesBucket().name,
 	} {
 		if s.buckets[bucket][pipeline] != "" {
 			puts = append(puts, Put{Bucket: bucket, Key: pipeline})

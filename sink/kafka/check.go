@@ -52,7 +52,7 @@ func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamil
 		findings = append(findings, s.checkWideBatches(ctx)...)
 		findings = append(findings, s.admin.checkTopics(ctx, topics, brokers)...)
 		findings = append(findings, s.checkGroups(ctx, groups)...)
-		findings = append(findings, FindOtherWriters(ctx, cfg, topics).Findings()...)
+		findings = append(findings, checkWriters(ctx, cfg, topics)...)
 	}
 
 	if err := s.Close(); err != nil {

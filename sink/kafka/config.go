@@ -62,6 +62,8 @@ type Topics struct {
 	Replication int               // for new topics; -1: the broker's default; 0: three if possible
 	Config      map[string]string // extra settings for new topics
 	Delay       time.Duration     // the longest configured delay, added to new topics' retention
+
+	keepsForever bool // see Records.Append
 }
 
 // WhyPropertyIsForbidden returns why a librdkafka property cannot be set, or "" if it can.

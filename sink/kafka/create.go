@@ -50,6 +50,10 @@ func (c Config) defaultTopicSettings() map[string]string {
 		defaults[retentionBytes] = "-1"
 	}
 
+	if c.Topics.keepsForever {
+		defaults[retentionTime] = "-1"
+	}
+
 	for name := range c.Topics.Config {
 		delete(defaults, name)
 	}

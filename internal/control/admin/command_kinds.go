@@ -24,6 +24,7 @@ type commandKind struct {
 func commandKinds() []commandKind {
 	return []commandKind{
 		newCommandKind("recover", (*Operator).recoverPipeline, func(cmd *api.Recover) *string { return &cmd.Pipeline }),
+		newCommandKind("adopt", (*Operator).adopt, nil),
 		newCommandKind("position", (*Operator).setPosition, func(cmd *api.SetPosition) *string { return &cmd.Pipeline }),
 		newCommandKind("forget", (*Operator).forgetTable, nil),
 		newCommandKind("drop", (*Operator).drop, func(cmd *api.Drop) *string { return &cmd.Pipeline }),

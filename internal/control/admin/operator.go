@@ -26,6 +26,7 @@ type Operator struct {
 	Membership Membership
 	Pipelines  supervisor.Pipelines
 	Hold       cluster.HoldFunc
+	Name       Name
 	Stores     Stores
 	Delays     Delays
 	Roster     *roster.Roster
@@ -49,6 +50,7 @@ type Stores interface {
 	HandleHeartbeat(ctx context.Context, cmd api.StoreHeartbeat) (api.Result, error)
 	LongPollAllStores(ctx context.Context, cmd api.AllStoresLongPoll) (api.Result, error)
 	AllowTargetTakeover(ctx context.Context, pipeline string) error
+	StoresToTakeOver(pipeline string) []string
 	TableStores(pipeline string) []string
 }
 

@@ -45,6 +45,12 @@ func (op *Operator) recoverPipeline(ctx context.Context, cmd api.Recover) (api.R
 		return api.Result{}, cmp.Or(cluster.RequireLeader(op.Peers), err)
 	}
 
+	if cmd.AdoptSlot && !cmd.NothingMissed {
+		if err := op.adoptBesideSlot(ctx, m); err != nil {
+			return api.Result{}, err
+		}
+	}
+
 	result := api.Result{Done: true}
 	err = op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		before := cluster.PipelineState(op.Peers, m.Name).Gaps

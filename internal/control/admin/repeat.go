@@ -19,6 +19,8 @@ func isSafeToRepeat(cmd api.Command) bool {
 		return cmd.DryRun || cmd.Do == "rebuild" || cmd.Do == "verify" || cmd.Do == "retry"
 	case api.ChangeBackfillState:
 		return cmd.Do != "cancel"
+	case api.Adopt:
+		return cmd.DryRun
 	case api.SetPosition:
 		return cmd.DryRun
 	case api.ForgetTable:

@@ -33,6 +33,12 @@ func (r Recover) HasOneMode() bool {
 	return r.NewSlot != r.AdoptSlot
 }
 
+// Adopt takes over what another installation or program owns: the config file's name, the topics
+// that wait, the replication slots of pipelines that have not started, and the stores' targets.
+type Adopt struct {
+	DryRun bool `json:"dry_run"`
+}
+
 // SetPosition moves the position from which a pipeline reads.
 type SetPosition struct {
 	Pipeline string `json:"-"`

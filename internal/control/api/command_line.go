@@ -13,6 +13,11 @@ func (r Recover) CommandLine() string {
 }
 
 // CommandLine implements Command.
+func (a Adopt) CommandLine() string {
+	return quote.Kafkasync("adopt").WithFlagIf(!a.DryRun, "--yes").String()
+}
+
+// CommandLine implements Command.
 func (p SetPosition) CommandLine() string {
 	return quote.Kafkasync("position set", p.Pipeline, p.Position).WithFlagIf(!p.DryRun, "--yes").String()
 }

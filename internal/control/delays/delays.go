@@ -32,10 +32,18 @@ type Publishers interface {
 	ReleaseIfUnusedSince(pair kafkasync.Pair, since time.Time, unregister func() error) (released bool, _ error)
 }
 
+// Name keeps delayers out of another installation's consumer groups. It is implemented by
+// *installation.Name.
+type Name interface {
+	Require(ctx context.Context) error
+	Guard(ctx context.Context, run func(context.Context) error) error
+}
+
 // Runner runs the workers (delayers) that send each message a second time after a delay: one worker
 // for each distinct delay in the Raft state. That includes delays that this node's config file does
 // not mention, so delay messages scheduled under an older config file are still sent.
 type Runner struct {
+	name            Name
 	registry        Registry
 	publishers      Publishers
 	open            func(delay time.Duration) (*delayer.Delayer, error)
@@ -51,10 +59,11 @@ type Runner struct {
 // unregisterAfter is how long a topic's delay must be unused before the Runner removes it from Raft.
 // By then, all pipelines with older rules have stopped, and their messages have reached Kafka.
 func New(
-	registry Registry, publishers Publishers, newDelayer func(delay time.Duration) (*delayer.Delayer, error),
+	name Name, registry Registry, publishers Publishers, newDelayer func(delay time.Duration) (*delayer.Delayer, error),
 	unregisterAfter time.Duration, log *slog.Logger,
 ) *Runner {
 	return &Runner{
+		name:            name,
 		registry:        registry,
 		publishers:      publishers,
 		open:            newDelayer,
@@ -149,7 +158,12 @@ func (r *Runner) runWithRestarts(ctx context.Context, delay time.Duration, insta
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := instance.Run(ctx)
+		err := r.name.Guard(ctx, func(ctx context.Context) error {
+			if err := r.name.Require(ctx); err != nil {
+				return err
+			}
+			return instance.Run(ctx)
+		})
 		if ctx.Err() != nil {
 			return
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/installation"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -146,6 +147,7 @@ func newRunnerFixture(t *testing.T, options ...kfake.Opt) *runnerFixture {
 		})
 	}
 	w.delays = &Runner{
+		name:            installation.NewName(installation.NameConfig{}),
 		unregisterAfter: unusedFor,
 		registry:        w.registry,
 		publishers:      &w.publishers,

@@ -69,6 +69,10 @@ func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 		return answer, err
 	}
 
+	if l.name.IsTaken() { // the processes stop as in a pause, which is not stored
+		answer.Record.Paused = cmp.Or(answer.Record.Paused, l.started)
+	}
+
 	inCharge := live.InCharge(&answer.Record)
 	answer.InCharge = inCharge != nil && inCharge.Process == r.Process
 	l.Reporter.RecordLookupTime(name, &answer.Record)
@@ -109,7 +113,7 @@ func (l *Leader) applyReport(
 	// reindex. A new leader first waits until it has heard from every process, unless the store has
 	// no generation yet.
 	heard := l.stores.HeardFromAll() || l.cfg.Ephemeral || l.records.EncodedStoreState(name) == ""
-	agreed := heard && !live.DefinitionsDiffer()
+	agreed := heard && !live.DefinitionsDiffer() && l.name.MayWork()
 
 	return l.stores.UpdateLocked(ctx, name, func(known *record.Record) {
 		l.resetStateIfBrokerChanged(known)

@@ -41,6 +41,7 @@ type Leader struct {
 	Reporter *reporting.Reporter
 
 	cfg       *config.Config
+	name      Name
 	records   Records
 	groups    Groups
 	pipelines supervisor.Pipelines
@@ -50,15 +51,15 @@ type Leader struct {
 	waiter *catchup.Waiter
 	states registry.PerStore[storeState]
 
-	started        time.Time
-	starting       chan struct{} // a semaphore for resetOffsetsAndStartBackfill
-	installationMu wait.Mutex    // held while the installation's id is created
+	started  time.Time
+	starting chan struct{} // a semaphore for resetOffsetsAndStartBackfill
 }
 
 // New returns the Leader for the stores in cfg.
-func New(cfg *config.Config, records Records, groups Groups, pipelines supervisor.Pipelines, log *slog.Logger) *Leader {
+func New(cfg *config.Config, name Name, records Records, groups Groups, pipelines supervisor.Pipelines, log *slog.Logger) *Leader {
 	s := &Leader{
 		cfg:       cfg,
+		name:      name,
 		records:   records,
 		groups:    groups,
 		pipelines: pipelines,
@@ -91,7 +92,15 @@ func (l *Leader) Run(ctx context.Context) {
 	saving.Go(func() { l.Meter.KeepSaved(ctx) })
 	saving.Go(func() { l.forgetGoneStores(ctx) })
 
+	wasTaken := false
 	for wait.For(ctx, wait.ClockAlignedPause(record.ReportEvery)) {
+		if isTaken := l.name.IsTaken(); isTaken != wasTaken { // an idle store would learn it late
+			wasTaken = isTaken
+			for name := range l.records.Stores() {
+				l.stores.Wake(name)
+			}
+		}
+
 		leading := cluster.IsLeader(l.records.Status())
 		if leading {
 			l.stores.SetLeaderSince(time.Now())

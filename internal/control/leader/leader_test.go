@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/installation"
 	"github.com/kafkasync/kafkasync/internal/control/leader/leadertest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
@@ -42,7 +43,7 @@ func (f *leaderFixture) startLeader(since time.Time) {
 	f.raft, f.stop = n.Raft, n.Stop
 
 	cfg := &config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}
-	f.Leader = New(cfg, n.Raft, KafkaGroups{}, n.Pipelines, slog.New(slog.DiscardHandler))
+	f.Leader = New(cfg, installation.NewName(installation.NameConfig{}), n.Raft, KafkaGroups{}, n.Pipelines, slog.New(slog.DiscardHandler))
 	f.stores.SetLeaderSince(since)
 }
 

@@ -1,12 +1,13 @@
 package leader
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -14,15 +15,19 @@ import (
 // overwrite another owner's target. These values are kept outside record.Record, because 'store
 // drop' deletes the whole Record. Ownership is implemented by *raftstate.Node.
 type Ownership interface {
+	InstallationID() string
 	OwnershipValue(key string) string
 	UpdateOwnershipValue(ctx context.Context, key string, change func(value string) string) error
 }
 
+// Name says whether the installation owns the config file's name, and with it the stores' consumer
+// groups and topics. It is implemented by *installation.Name.
+type Name interface {
+	MayWork() bool
+	IsTaken() bool
+}
+
 const (
-	// installationKey holds a random id that identifies this kafkasync installation as the owner of
-	// its targets. An id derived from the config file or the database would not be unique, because
-	// staging is often cloned from production.
-	installationKey = "installation"
 	// takeoverKey, followed by a store's name, is the key that holds an operator's permission to
 	// overwrite a target that belongs to another store or installation. The value names the target,
 	// such as "index products", or is anyTarget. The key is deleted once the store's new generation
@@ -30,17 +35,6 @@ const (
 	takeoverKey = "takeover/"
 	anyTarget   = "*"
 )
-
-// installationID returns the installation's id, which the first call creates.
-func (l *Leader) installationID(ctx context.Context) (string, error) {
-	if id := l.records.OwnershipValue(installationKey); id != "" {
-		return id, nil
-	}
-	l.installationMu.Lock()
-	defer l.installationMu.Unlock()
-	err := l.records.UpdateOwnershipValue(ctx, installationKey, func(id string) string { return cmp.Or(id, rand.Text()) })
-	return l.records.OwnershipValue(installationKey), cluster.RefusalIfNoLeader(err)
-}
 
 // mayOverwriteForeignTarget reports whether an operator has allowed the store's new generation to
 // replace documents that another store or another kafkasync installation has written.
@@ -64,7 +58,7 @@ func (l *Leader) allowOverwritingTarget(ctx context.Context, name, targetName st
 // addOwnershipInfo tells a store process which installation id to record as the owner of
 // its target, and whether it may overwrite a target that someone else owns. It revokes that
 // permission once the store's generation is live.
-func (l *Leader) addOwnershipInfo(ctx context.Context, name string, answer *record.Answer) (err error) {
+func (l *Leader) addOwnershipInfo(ctx context.Context, name string, answer *record.Answer) error {
 	if known := &answer.Record; known.Live != nil && known.Next == nil {
 		if err := l.allowOverwritingTarget(ctx, name, ""); err != nil {
 			return err
@@ -73,15 +67,30 @@ func (l *Leader) addOwnershipInfo(ctx context.Context, name string, answer *reco
 
 	answer.Ephemeral = l.cfg.Ephemeral
 	answer.TakeOver = l.mayOverwriteForeignTarget(name, &answer.Record)
-	answer.Installation, err = l.installationID(ctx)
-	return err
+	answer.Installation = l.records.InstallationID()
+	return nil
 }
 
 // AllowTargetTakeover allows a pipeline's stores to overwrite targets that belong to another
-// installation. It applies only to stores that have never completed a load. 'recover --adopt-slot'
-// needs this: after losing its state, this installation has a new id, so its own targets look like
+// installation. After losing its state, this installation has a new id, so its own targets look like
 // someone else's.
 func (l *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error {
+	for name, place := range l.placesToTakeOver(pipeline) {
+		if err := l.allowOverwritingTarget(ctx, name, place); err != nil {
+			return fmt.Errorf("letting store %s take over its target: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// StoresToTakeOver returns the stores that AllowTargetTakeover applies to, sorted.
+func (l *Leader) StoresToTakeOver(pipeline string) []string {
+	return slices.Sorted(maps.Keys(l.placesToTakeOver(pipeline)))
+}
+
+// placesToTakeOver returns the target of each store that has never completed a load, or that has
+// found another owner there.
+func (l *Leader) placesToTakeOver(pipeline string) map[string]string {
 	places := map[string]string{}
 	for _, one := range l.stores.Configured().Stores {
 		if one.Pipeline == pipeline {
@@ -91,15 +100,16 @@ func (l *Leader) AllowTargetTakeover(ctx context.Context, pipeline string) error
 
 	for name, known := range l.stores.SharedRecords() {
 		delete(places, name)
-		if known.Live == nil && known.Next != nil && known.Next.Definition.Pipeline == pipeline {
+		if known.Next == nil || known.Next.Definition.Pipeline != pipeline {
+			continue
+		}
+		if known.Live == nil || slices.ContainsFunc(l.stores.Live(name), findsOtherOwner) {
 			places[name] = known.Next.Definition.Place
 		}
 	}
+	return places
+}
 
-	for name, place := range places {
-		if err := l.allowOverwritingTarget(ctx, name, place); err != nil {
-			return fmt.Errorf("letting store %s take over its target: %w", name, err)
-		}
-	}
-	return nil
+func findsOtherOwner(r record.Report) bool {
+	return slices.ContainsFunc(r.Conditions, func(c condition.Condition) bool { return c.Kind == condition.ForeignTarget })
 }

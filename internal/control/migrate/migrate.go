@@ -32,7 +32,10 @@ func Plan(s *state.State) ([]state.Command, error) {
 	if err != nil {
 		return nil, err
 	}
-	return slices.Concat(backfills, planRowCounts(s), events, stores, planDefinitions(s), planTopics(s)), nil
+
+	return slices.Concat(
+		backfills, planRowCounts(s), events, stores, planDefinitions(s), planTopics(s), planInstallationID(s), planClaims(s),
+	), nil
 }
 
 func planBackfills(s *state.State) (commands []state.Command, _ error) {

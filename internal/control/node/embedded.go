@@ -89,19 +89,16 @@ func (n *Node) topicsWithDelay() ([]kafkasync.Pair, <-chan struct{}) {
 	return pairs, changed
 }
 
-// withStaleOffsetsCleared wraps run so that its first call deletes the pipeline's saved
-// topic offsets. The embedded broker is empty after a restart. With the old offsets, the pipeline
-// would conclude that messages were lost, and resend every table even to up-to-date stores.
-func withStaleOffsetsCleared(run runFunc) runFunc {
-	forgotten := false // the runs of a pipeline never overlap
-	return func(ctx context.Context, lease pipeline.Lease) error {
-		if !forgotten && len(lease.TopicOffsets())+len(lease.Routes()) > 0 {
-			if err := errors.Join(lease.SaveTopicOffsets(ctx, nil), lease.SaveRoutes(ctx, nil)); err != nil {
-				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
-			}
-		}
-
-		forgotten = true
-		return run(ctx, lease)
+// clearStaleOffsets deletes the pipeline's saved topic offsets. The embedded broker is empty after a
+// restart. With the old offsets, the pipeline would conclude that messages were lost, and resend
+// every table even to up-to-date stores.
+func clearStaleOffsets(ctx context.Context, lease pipeline.Lease) error {
+	if len(lease.TopicOffsets())+len(lease.Routes()) == 0 {
+		return nil
 	}
+
+	if err := errors.Join(lease.SaveTopicOffsets(ctx, nil), lease.SaveRoutes(ctx, nil)); err != nil {
+		return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
+	}
+	return nil
 }

@@ -31,7 +31,7 @@ func (l *topicsLease) SaveRoutes(_ context.Context, routes map[string]string) er
 func TestEmbeddedRestart_ForgetsTopicsOfFormerBroker(t *testing.T) {
 	lease := &topicsLease{topics: []sink.Topic{{Name: "products"}}, routes: map[string]string{"public.products": "products"}}
 
-	err := withStaleOffsetsCleared(func(context.Context, pipeline.Lease) error { return nil })(t.Context(), lease)
+	err := clearStaleOffsets(t.Context(), lease)
 	if err != nil || len(lease.topics) > 0 || len(lease.routes) > 0 {
 		t.Errorf("got %v, %v and %v, want neither offsets nor routes", err, lease.topics, lease.routes)
 	}

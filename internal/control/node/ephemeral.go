@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -29,18 +28,14 @@ type ephemeralSlot struct {
 	owned bool
 }
 
-// withStaleSlotDropped wraps run so that its first attempt drops any slot that a killed node left
-// behind.
-func (s *ephemeralSlot) withStaleSlotDropped(run runFunc) runFunc {
-	return func(ctx context.Context, lease pipeline.Lease) error {
-		if !s.owned {
-			if err := s.source.DropSlot(ctx); err != nil {
-				return fmt.Errorf("dropping the slot of an earlier ephemeral run: %w", err)
-			}
-			s.owned = true
-		}
-		return run(ctx, lease)
+// dropStale drops any slot that a killed node has left behind. It precedes the first run.
+func (s *ephemeralSlot) dropStale(ctx context.Context) error {
+	if err := s.source.DropSlot(ctx); err != nil {
+		return fmt.Errorf("dropping the slot of an earlier ephemeral run: %w", err)
 	}
+
+	s.owned = true
+	return nil
 }
 
 // drop removes the slot and the publication. It retries, because the server marks the slot as

@@ -4,7 +4,6 @@ import (
 	"context"
 	"sync/atomic"
 
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -15,14 +14,6 @@ type leasedBuckets struct {
 	raft     *raftstate.Node
 	pipeline string
 	epoch    atomic.Uint64
-}
-
-// withEpochRecorded wraps run so that the writes carry the epoch of its lease.
-func (b *leasedBuckets) withEpochRecorded(run runFunc) runFunc {
-	return func(ctx context.Context, lease pipeline.Lease) error {
-		b.epoch.Store(lease.LeaseEpoch())
-		return run(ctx, lease)
-	}
 }
 
 func (b *leasedBuckets) DeferredRows() string { return b.raft.DeferredRows(b.pipeline) }

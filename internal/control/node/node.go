@@ -23,6 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/delays"
 	"github.com/kafkasync/kafkasync/internal/control/events"
+	"github.com/kafkasync/kafkasync/internal/control/installation"
 	"github.com/kafkasync/kafkasync/internal/control/leader"
 	"github.com/kafkasync/kafkasync/internal/control/migrate"
 	"github.com/kafkasync/kafkasync/internal/control/roster"
@@ -42,6 +43,7 @@ type Node struct {
 	log  *slog.Logger
 
 	raft     *raftstate.Node
+	name     *installation.Name
 	web      *web.Server
 	report   *status.Collector
 	events   *events.Recorder
@@ -75,6 +77,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		return nil, fmt.Errorf("setting up the cluster: %w", err)
 	}
 
+	n.name = n.newName()
 	for _, p := range cfg.Pipelines {
 		managed, err := n.newPipeline(p)
 		if err != nil {
@@ -83,8 +86,8 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		n.pipelines = append(n.pipelines, managed)
 	}
 
-	n.delays = delays.New(n.raft, publishers{&n.delayGate, n}, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
-	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
+	n.delays = delays.New(n.name, n.raft, publishers{&n.delayGate, n}, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
+	n.stores = leader.New(cfg, n.name, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.stores.Reporter.EmbeddedRetention = EmbeddedRetention(cfg)
 	n.events = events.New(n.raft, func(ctx context.Context) (api.Status, error) { return n.report.ClusterStatus(ctx) }, log)
 
@@ -109,6 +112,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		KafkaClusterID: parts.KafkaClusterID,
 		CheckMachine:   parts.CheckMachine,
 		RefusedProcess: func() *kafkasync.Fault { return n.web.RefusedProcess() },
+		NameNotes:      n.name.Notes,
 		Embedded:       cfg.Embedded,
 		Journal:        n.events,
 		OnGroups:       n.stores.Meter.RecordGroups,
@@ -120,6 +124,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Membership: n.raft,
 		Hold:       n.raft.HoldLease,
 		Pipelines:  n.pipelines,
+		Name:       n.name,
 		Stores:     n.stores,
 		Delays:     n.delays,
 		Logger:     log,
@@ -192,6 +197,10 @@ func (n *Node) Run(ctx context.Context) error {
 	stopHTTP := runInBackground(ctx, failed, "serving HTTP", func(ctx context.Context) error { return n.web.Serve(ctx, listener) })
 	defer stopHTTP()
 
+	if n.deps.Records != nil {
+		defer n.deps.Records.Close()
+	}
+
 	var pipelines, services sync.WaitGroup
 	pipelines.Go(func() {
 		n.notifyStoresOfBrokerRestart(ctx)
@@ -202,6 +211,7 @@ func (n *Node) Run(ctx context.Context) error {
 
 	for _, run := range []func(context.Context){
 		n.delays.Run, n.registerDelayRules, n.handover.run, n.warnOfRemovedPipelines, n.report.Run, n.stores.Run, n.events.Run,
+		n.name.Run, n.forgetClaimsOfDeletedTopics,
 	} {
 		services.Go(func() { run(ctx) })
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/control/installation"
 	"github.com/kafkasync/kafkasync/internal/control/leader"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
@@ -34,9 +35,8 @@ type Dependencies struct {
 	KafkaClusterID func(context.Context) (string, error)
 	// RefuseUnknownGroup is kafka.RefuseUnknownGroup. It may be nil.
 	RefuseUnknownGroup func(ctx context.Context, name string) *kafkasync.Fault
-	// FindWriters returns the pipelines of other config files that have recently written to the
-	// topics.
-	FindWriters func(ctx context.Context, topics []kafka.Topic) kafka.OtherWriters
+	// Records serves the ownership of the name and the topics. It is nil with the embedded broker.
+	Records installation.Kafka
 
 	// ListenHTTP opens the listener of the HTTP server. If it is nil, the node listens on the
 	// address in the http.listen setting.
@@ -80,9 +80,6 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 		RefuseUnknownGroup: func(ctx context.Context, name string) *kafkasync.Fault {
 			return kafka.RefuseUnknownGroup(ctx, cfg.Kafka, name)
 		},
-		FindWriters: func(ctx context.Context, topics []kafka.Topic) kafka.OtherWriters {
-			return kafka.FindOtherWriters(ctx, cfg.Kafka, topics)
-		},
 		Groups:      kafka.NewGroups(cfg.Kafka),
 		Topics:      &scan.Kafka{Brokers: cfg.Kafka.Brokers, Properties: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Group: cfg.Name},
 		StoreGroups: leader.NewKafkaGroups(cfg.Kafka),
@@ -94,6 +91,7 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 	deps.CheckMachine = func() *kafkasync.Fault { return cmp.Or(machine.DiskFault(dir), machine.DescriptorFault()) }
 
 	if !cfg.Embedded {
+		deps.Records = kafka.NewRecords(cfg.Kafka, cfg.Name)
 		deps.KafkaClusterID = func(ctx context.Context) (string, error) { return kafka.FetchClusterID(ctx, cfg.Kafka) }
 	}
 	return deps

@@ -2,12 +2,10 @@ package node
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
@@ -21,12 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// runFunc runs a pipeline under a lease, and backfillsFunc runs its backfills beside it. The node
-// adds features to a pipeline by wrapping them.
-type (
-	runFunc       = func(context.Context, pipeline.Lease) error
-	backfillsFunc = func(context.Context, *pipeline.BackfillPublisher) error
-)
+// backfillsFunc runs a pipeline's backfills beside its stream.
+type backfillsFunc = func(context.Context, *pipeline.BackfillPublisher) error
 
 // withPublisherTracking wraps runBackfills so that other goroutines can find its publisher.
 // current points to that publisher while runBackfills is running, and is nil otherwise.
@@ -66,15 +60,21 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 
 	producers := kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime, Health: &kafka.Health{}}
-	writers := &sharedTopicCheck{cfg: n.cfg, check: n.deps.FindWriters, log: log}
-	neighbors := topicNeighbors{node: n, pipeline: p.Name, router: router, writers: writers}
+	neighbors := topicNeighbors{node: n, pipeline: p.Name, router: router}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
 
 	for _, one := range append(router.DelayRules(), route.DelayRuleForStoreTables(n.cfg.Name)) {
 		n.delayRules = append(n.delayRules, raftstate.DelayRule(one))
 	}
 
+	var owner pipeline.Owner
+	topics := n.newTopics(p.Name, router, log)
+	if topics != nil {
+		owner = topics
+	}
+
 	pipe, err = pipeline.New(pipeline.Config{
+		Owner:           owner,
 		Name:            p.Name,
 		Source:          source,
 		Router:          router,
@@ -93,7 +93,6 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 			if err := loadTableSchemasForTouch(ctx, router, source); err != nil {
 				return nil, err
 			}
-			writers.warnOnceIfTopicsShared(ctx, router, source.Tables())
 			return topicNamesOf(router, source.Tables())
 		},
 		Carried:          func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
@@ -108,14 +107,17 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	showBlockersInStatus(source, pipe.Status())
 
-	formats := &schemaRegistryCache{}
-	run := formats.withRegistryEncoders(n.cfg.Registry, p, router, log, withRunSetup(pipe.Run, router, writers))
-	run = n.withLeftoverStateCleanup(n.withThrottle(run, p, source, log), p, source, log)
+	runner := &pipelineRunner{node: n, cfg: p, pipeline: pipe, router: router, source: source, log: log, buckets: buckets}
+	runner.throttle = throttle{log: log, set: func(why api.Throttle) { n.stores.Registry().SetThrottled(p.Name, why) }}
+	if n.cfg.Ephemeral && database.HasSlots(p) {
+		runner.slot = &ephemeralSlot{source: source, log: log}
+		n.slots = append(n.slots, runner.slot)
+	}
 
 	supervised := supervisor.Config{
 		Name:     p.Name,
 		Raft:     n.raft,
-		Run:      n.withDelayRulesSavedToRaft(buckets.withEpochRecorded(run)),
+		Run:      runner.run,
 		Source:   source,
 		Status:   pipe.Status(),
 		Logger:   n.log,
@@ -131,12 +133,13 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Source:         source,
 		Slotless:       !database.HasSlots(p),
 		Backfills:      stored,
+		Topics:         topics,
 		Outlet:         outlet,
 		SlowedBy:       n.slowedBy(producers.Health),
 		Router:         router,
 		Captures:       router.Captures,
 		Unmentioned:    n.newTableFilter(p.Name, router),
-		RefusedSchemas: formats.rejectedSchemas,
+		RefusedSchemas: runner.schemas.rejectedSchemas,
 		Supervisor:     supervisor.New(supervised),
 		Dependencies:   tracker,
 		Hurry: func() {
@@ -150,46 +153,6 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 func showBlockersInStatus(db database.Source, status *pipeline.Status) {
 	if db, ok := db.(source.BlockNotifier); ok {
 		db.NotifyBlocked(status.SetStallError)
-	}
-}
-
-// withLeftoverStateCleanup wraps run to clear what the previous process left behind. With the
-// embedded broker, it clears the saved offsets. Under 'run --ephemeral', it drops the replication
-// slot.
-func (n *Node) withLeftoverStateCleanup(run runFunc, p config.Pipeline, db database.Source, log *slog.Logger) runFunc {
-	if n.cfg.Embedded {
-		run = withStaleOffsetsCleared(run)
-	}
-
-	if n.cfg.Ephemeral && database.HasSlots(p) {
-		slot := &ephemeralSlot{source: db, log: log}
-		n.slots = append(n.slots, slot)
-		run = slot.withStaleSlotDropped(run)
-	}
-	return run
-}
-
-// withDelayRulesSavedToRaft wraps run so that it first registers this node's delayed topics and
-// delays in Raft. The cluster keeps a delayer running for as long as any node has registered
-// it. Every message that the pipeline publishes to those topics is therefore resent after its
-// delay.
-func (n *Node) withDelayRulesSavedToRaft(run runFunc) runFunc {
-	return func(ctx context.Context, lease pipeline.Lease) error {
-		if err := n.raft.RegisterDelayRules(ctx, n.delayRules); err != nil {
-			return fmt.Errorf("registering the topics that use delay messages: %w", err)
-		}
-		return run(ctx, lease)
-	}
-}
-
-// withRunSetup wraps run with the steps that prepare the router and the shared-topic check.
-func withRunSetup(run runFunc, router *route.Router, writers *sharedTopicCheck) runFunc {
-	return func(ctx context.Context, lease pipeline.Lease) error {
-		// Forget which table used which topic, because tables may have been renamed or dropped
-		// since the last run.
-		router.ResetTopicReservations(func() []string { return cluster.TableNames(lease.CapturedTables()) })
-		writers.isNewPipeline = lease.Position() == ""
-		return run(ctx, lease)
 	}
 }
 

@@ -7,11 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/database"
-	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -19,34 +17,27 @@ import (
 // throttleInterval is the pause between two checks of a throttle's condition.
 const throttleInterval = time.Second
 
-// withThrottle wraps run so that the conditions of the pipeline's throttle are checked meanwhile.
-// The last result stays in force between two runs, so a restart does not release the throttle.
-func (n *Node) withThrottle(run runFunc, p config.Pipeline, db database.Source, log *slog.Logger) runFunc {
-	if !p.Throttle.IsSet() {
-		return run
+// watchThrottle checks the conditions of the pipeline's throttle until stop is called. The last
+// result stays in force between two runs, so a restart does not release the throttle.
+func (r *pipelineRunner) watchThrottle(ctx context.Context) (stop func()) {
+	loader := r.source.NewLoader(func() source.Position { return cluster.PipelineState(r.node.raft, r.cfg.Name).Position })
+	running, cancel := context.WithCancel(ctx)
+
+	var checking sync.WaitGroup
+	for i, check := range database.ThrottleChecks(r.cfg.Throttle, loader) {
+		checking.Go(func() {
+			for again := true; again; again = wait.For(running, throttleInterval) {
+				if why := check(running); running.Err() == nil {
+					r.throttle.update(running, i, why)
+				}
+			}
+		})
 	}
 
-	t := &throttle{log: log, set: func(why api.Throttle) { n.stores.Registry().SetThrottled(p.Name, why) }}
-	return func(ctx context.Context, lease pipeline.Lease) error {
-		loader := db.NewLoader(func() source.Position { return cluster.PipelineState(n.raft, p.Name).Position })
-		defer loader.Close(ctx)
-
-		var checking sync.WaitGroup
-		defer checking.Wait()
-		running, cancel := context.WithCancel(ctx)
-		defer cancel()
-
-		for i, check := range database.ThrottleChecks(p.Throttle, loader) {
-			checking.Go(func() {
-				for again := true; again; again = wait.For(running, throttleInterval) {
-					if why := check(running); running.Err() == nil {
-						t.update(running, i, why)
-					}
-				}
-			})
-		}
-
-		return run(ctx, lease)
+	return func() {
+		cancel()
+		checking.Wait()
+		loader.Close(ctx)
 	}
 }
 

@@ -10,16 +10,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// topicNeighbors finds the pipelines whose rows a truncate of one pipeline could reach.
+// topicNeighbors finds the config file's pipelines whose rows a truncate of one could reach.
 type topicNeighbors struct {
 	node     *Node
 	pipeline string
 	router   *route.Router
-	writers  *sharedTopicCheck
 }
 
-func (t topicNeighbors) otherPipelines() []route.PipelineTopics {
-	others := t.writers.foreignPipelines()
+func (t topicNeighbors) otherPipelines() (others []route.PipelineTopics) {
 	for _, m := range t.node.pipelines {
 		if m.Name == t.pipeline {
 			continue

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/control/credential"
 	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/control/installation"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -61,15 +62,23 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		wanted.add(p.Name, found)
 	}
 
-	ofKafka := aboutTopics(wanted.all, append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all)...))
+	ofKafka := aboutTopics(wanted.all, append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all, running)...))
 	return slices.Concat(findings, ofKafka, delayerFindings(running), checkStores(ctx, cfg, running), storeLagFindings(running)), nil
 }
 
 // checkKafka checks the brokers and topics. It does not contact the embedded broker, which has no
 // settings and exists only while the node runs.
-func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) []kafkasync.Finding {
+func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic, running *api.Status) []kafkasync.Finding {
 	if !cfg.Embedded {
-		return kafka.Check(ctx, cfg.Kafka, topics, consumerGroups(cfg, topics)...)
+		found := kafka.Check(ctx, cfg.Kafka, topics, consumerGroups(cfg, topics)...)
+
+		responds := slices.ContainsFunc(found, func(f kafkasync.Finding) bool {
+			return f.ID == finding.Brokers && f.Severity == kafkasync.SeverityOK
+		})
+		if responds && hasNeverRun(cfg, running) {
+			found = append(found, checkFirstStart(ctx, cfg, topics)...)
+		}
+		return found
 	}
 
 	f := finding.OK(finding.Brokers, "the node uses the embedded broker, which only the stores of this node can read")
@@ -80,6 +89,20 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 		f.Fix = "add a store, or replace 'kafka: embedded' with 'kafka: {brokers: [HOST:PORT]}'"
 	}
 	return []kafkasync.Finding{f}
+}
+
+// checkFirstStart finds the name and the topics that another owner has.
+func checkFirstStart(ctx context.Context, cfg *config.Config, topics []kafka.Topic) []kafkasync.Finding {
+	var unshared []string
+	for _, t := range topics {
+		if t.Pipelines != nil {
+			unshared = append(unshared, t.Name)
+		}
+	}
+
+	reader := kafka.NewRecords(cfg.Kafka, cfg.Name)
+	defer reader.Close()
+	return installation.CheckFirstStart(ctx, reader, cfg.Name, unshared)
 }
 
 // consumerGroups returns the groups of the delayer and the stores. The name of a store's group

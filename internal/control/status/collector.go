@@ -55,6 +55,8 @@ type Config struct {
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 	Embedded      bool // the node uses the embedded broker, whose topics only stores read
+	// NameNotes says why a copy of the config file would go unnoticed. It may be nil.
+	NameNotes func() []string
 	// RefusedProcess reports a store process that this node refuses. It may be nil.
 	RefusedProcess func() *kafkasync.Fault
 	// CheckMachine reports a full disk, or a lack of file descriptors. It may be nil.
@@ -248,6 +250,12 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 		}
 		if db, ok := m.Source.(source.Warner); ok {
 			shown.Warnings, shown.Notes = db.Warnings()
+		}
+		if m.Topics != nil {
+			shown.Warnings = slices.Concat(shown.Warnings, m.Topics.Warnings(topics))
+		}
+		if i == 0 && c.NameNotes != nil {
+			shown.Notes = slices.Concat(shown.Notes, c.NameNotes())
 		}
 		addCascades(&shown, m.Source)
 		addDrops(&shown, p.Dropped, time.Now())

@@ -110,6 +110,10 @@ func whyTruncateIsHeld(state source.DropState) (why, remedy string) {
 		return "other tables use the same topic", ", check that they apply a truncate only to the table in its header, and run"
 	case source.DropMixedTopic:
 		return "another database uses the same topic", ", make them keep the pipelines apart, set shared: true in the rules, and run"
+	case source.DropOtherWriter:
+		return "another installation has published to the same topic", ", make them keep the pipelines apart, set shared: true in the rule, and run"
+	case source.DropUnreadable:
+		return "kafkasync may not read the topic", ", check that no other installation publishes to it, and run"
 	case source.DropCompacted:
 		return "the topic is compacted", ", set the topic's cleanup.policy to delete, and run"
 	default:

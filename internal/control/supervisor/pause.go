@@ -12,18 +12,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// withPauseHandling wraps run so that a paused pipeline only monitors its WAL or binlog, until
-// the resume command interrupts it. No node can miss a pause, because a lease is granted only after
-// all earlier Raft entries are applied.
-func (s *Supervisor) withPauseHandling(pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
-) func(context.Context, pipeline.Lease) error {
-	return func(ctx context.Context, lease pipeline.Lease) error {
-		since := pausedSince(s.name)
-		if since.IsZero() {
-			return run(ctx, lease)
-		}
+// runUnlessPaused runs the pipeline. A paused one only monitors its WAL or binlog, until the resume
+// command interrupts it. No node can miss a pause, because a lease is granted only after all earlier
+// Raft entries are applied.
+func (s *Supervisor) runUnlessPaused(ctx context.Context, lease pipeline.Lease) error {
+	if since := s.raft.PausedSince(s.name); !since.IsZero() {
 		return s.monitorWALUntilResumed(ctx, lease, since)
 	}
+	return s.run(ctx, s.leaseAfterRename(lease))
 }
 
 // monitorWALUntilResumed holds the lease of a paused pipeline, and periodically checks that the

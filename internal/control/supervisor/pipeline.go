@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/installation"
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
@@ -28,6 +29,7 @@ type Pipeline struct {
 	Slotless   bool // the database has no replication slots
 	Supervisor *Supervisor
 	Backfills  *raftstore.Repository
+	Topics     *installation.Topics // nil with the embedded broker
 	// Outlet holds the publisher through which backfills send their messages while the pipeline is
 	// running. It holds nil while the pipeline is not running.
 	Outlet *atomic.Pointer[pipeline.BackfillPublisher]

@@ -27,25 +27,21 @@ func PipelineNotInConfigFault(name string) *kafkasync.Fault {
 	}
 }
 
-// withRenameDetection wraps run to record gaps (missed changes) if a new pipeline replaces
+// leaseAfterRename returns a lease that records gaps (missed changes) if a new pipeline replaces
 // a removed one, as after a rename. Neither pipeline publishes the changes between the old one's
 // last position and the new one's first. The gaps are stored before that first position is
 // committed, so that a crash cannot hide them.
-func withRenameDetection(
-	name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
-) func(context.Context, pipeline.Lease) error {
-	return func(ctx context.Context, lease pipeline.Lease) error {
-		state := status().Pipelines
-		begun := slices.ContainsFunc(state, func(p raftstate.Pipeline) bool {
-			return p.Name == name && slices.ContainsFunc(p.Gaps, HasMissedChanges)
-		})
-		removed := managed().RemovedFromConfig(state)
+func (s *Supervisor) leaseAfterRename(lease pipeline.Lease) pipeline.Lease {
+	state := s.raft.Status().Pipelines
+	begun := slices.ContainsFunc(state, func(p raftstate.Pipeline) bool {
+		return p.Name == s.name && slices.ContainsFunc(p.Gaps, HasMissedChanges)
+	})
+	removed := s.siblings().RemovedFromConfig(state)
 
-		if lease.Position() != "" || begun || len(removed) == 0 {
-			return run(ctx, lease)
-		}
-		return run(ctx, &renamedPipelineLease{Lease: lease, removed: removed})
+	if lease.Position() != "" || begun || len(removed) == 0 {
+		return lease
 	}
+	return &renamedPipelineLease{Lease: lease, removed: removed}
 }
 
 // renamedPipelineLease wraps the lease of a new pipeline, if other pipelines have been removed from

@@ -22,9 +22,10 @@ import (
 // Supervisor runs one pipeline, and restarts it under a new lease whenever it ends. No other
 // component restarts a pipeline. A restart skips no changes, because it resumes at the checkpoint.
 type Supervisor struct {
-	name string
-	hold cluster.HoldFunc
-	// holdForCommand is like hold, but does not wait for this node to become the leader.
+	name     string
+	raft     Raft
+	siblings func() Pipelines
+	// holdForCommand is like Raft.HoldLease, but does not wait for this node to become the leader.
 	holdForCommand cluster.HoldFunc
 	run            func(ctx context.Context, lease pipeline.Lease) error
 	// recovery is nil if an operator must recover the pipeline after a loss of WAL or binlog.
@@ -60,14 +61,15 @@ type Config struct {
 func New(cfg Config) *Supervisor {
 	s := &Supervisor{
 		name:           cfg.Name,
-		hold:           cfg.Raft.HoldLease,
+		raft:           cfg.Raft,
+		siblings:       cfg.Siblings,
+		run:            cfg.Run,
 		holdForCommand: cluster.HoldOnlyAsLeader(cfg.Raft.Status, cfg.Raft.HoldLease),
 		source:         cfg.Source,
 		status:         cfg.Status,
 		log:            cfg.Logger,
 		commandQueue:   newCommandQueue(),
 	}
-	s.run = s.withPauseHandling(cfg.Raft.PausedSince, withRenameDetection(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run))
 
 	if cfg.Recovery != nil {
 		s.recovery = &autoRecovery{
@@ -131,14 +133,14 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 		}
 	}()
 
-	err := s.hold(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
+	err := s.raft.HoldLease(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
 		if why := s.dropped.requireNotDropped(s.name, l); why != nil {
 			s.status.SetState(pipeline.Stopped, why)
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}
 
-		err := s.run(ctx, l)
+		err := s.runUnlessPaused(ctx, l)
 		err = s.recovery.recoverIfLogLost(ctx, l, err)
 		if kafkasync.ClassOf(err) != kafkasync.Stop || ctx.Err() != nil {
 			return err
@@ -160,10 +162,10 @@ func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) 
 
 // withResumeHint appends instructions for resuming a stopped pipeline to err's suggested fix. The
 // instructions are needed because a stopped pipeline does not resume by itself once the cause is
-// fixed. A recovery needs none, because it resumes the pipeline.
+// fixed. A recovery or an adoption needs none, because it resumes the pipeline.
 func withResumeHint(name string, err error) error {
 	doing, fault := kafkasync.FaultOf(err)
-	if fault.Fix == "" || fault.Kind == faultkind.NeedsRecovery {
+	if fault.Fix == "" || fault.Kind == faultkind.NeedsRecovery || fault.Kind == faultkind.NameTaken {
 		return err
 	}
 

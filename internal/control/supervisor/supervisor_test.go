@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -19,11 +20,22 @@ import (
 
 // supervisorFixture is a supervisor that records its runs and its log messages.
 type supervisorFixture struct {
+	emptyRaft
 	Supervisor
 
 	runs   []time.Time
 	logged strings.Builder
 }
+
+// emptyRaft has no pipeline, and grants leases as hold says.
+type emptyRaft struct{ hold cluster.HoldFunc }
+
+func (r *emptyRaft) HoldLease(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
+	return r.hold(ctx, name, fn)
+}
+
+func (*emptyRaft) Status() raftstate.Status     { return raftstate.Status{} }
+func (*emptyRaft) PausedSince(string) time.Time { return time.Time{} }
 
 // healthyServer is a database that reports no retention problems.
 type healthyServer struct{ source.Server }
@@ -38,11 +50,14 @@ func (healthyServer) CheckLogRetained(context.Context, source.Position, time.Tim
 
 func newSupervisorFixture(run func(n int) error) *supervisorFixture {
 	t := &supervisorFixture{}
+	t.hold = func(ctx context.Context, _ string, fn func(context.Context, *raftstate.Lease) error) error {
+		return fn(ctx, &raftstate.Lease{})
+	}
+
 	t.Supervisor = Supervisor{
-		name: "shop",
-		hold: func(ctx context.Context, _ string, fn func(context.Context, *raftstate.Lease) error) error {
-			return fn(ctx, &raftstate.Lease{})
-		},
+		name:     "shop",
+		raft:     &t.emptyRaft,
+		siblings: func() Pipelines { return nil },
 		run: func(context.Context, pipeline.Lease) error {
 			t.runs = append(t.runs, time.Now())
 			return run(len(t.runs))

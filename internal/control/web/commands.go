@@ -32,6 +32,7 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "pipelines/{name}/pause", func(o *api.Pause, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	addCommandRoute(h, mux, "pipelines/{name}/resume", func(o *api.Resume, r *http.Request) { o.Pipeline = r.PathValue("name") })
 
+	addCommandRoute(h, mux, "adopt", func(*api.Adopt, *http.Request) {})
 	addCommandRoute(h, mux, "tables/forget", func(*api.ForgetTable, *http.Request) {})
 	addCommandRoute(h, mux, "gaps/close", func(*api.CloseGap, *http.Request) {})
 	addCommandRoute(h, mux, "backfills", func(*api.StartBackfill, *http.Request) {})

@@ -107,6 +107,11 @@ func (t *Truncater) truncate(ctx context.Context, run *pipeline.DropRun, due []s
 		return err
 	}
 
+	writers, err := run.FindOtherWriters(ctx, source.TablesOf(due))
+	if err != nil {
+		return err
+	}
+
 	// Take the numbers before looking at the names. The rows of a table that is created after the
 	// look then get higher numbers, so consumers keep them.
 	first, err := run.ReserveSequenceNumbers(ctx, int64(len(due)))
@@ -125,6 +130,11 @@ func (t *Truncater) truncate(ctx context.Context, run *pipeline.DropRun, due []s
 		d := c.Drop()
 		if !hasTopic[topics[i]] || isUsed[c.Table] {
 			changed[c] = c.WithDropState(source.DropSettled)
+			continue
+		}
+
+		if held, isHeld := holdForWriters(d.State, writers[c.Table]); isHeld {
+			changed[c] = c.WithDropState(held)
 			continue
 		}
 

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -88,6 +89,18 @@ func hasLasted(c source.Coverage, now time.Time) bool {
 		until = c.Drop().At
 	}
 	return until.Sub(time.Unix(c.ListedAt, 0)) >= Wait
+}
+
+// holdForWriters holds a truncate that could remove the rows of a table that has moved to another
+// installation. An approval repeats the search, and overrules only a doubt.
+func holdForWriters(state source.DropState, writers pipeline.OtherWriters) (held source.DropState, isHeld bool) {
+	switch {
+	case writers == pipeline.SomeOtherWriter:
+		return source.DropOtherWriter, true
+	case writers == pipeline.UnknownWriters && state != source.DropApproved:
+		return source.DropUnreadable, true
+	}
+	return state, false
 }
 
 func isJudgedAtEachPoll(state source.DropState) bool {

@@ -40,6 +40,8 @@ type BackfillPublisher struct {
 
 	open            func(context.Context) (sink.Sink, error)
 	lease           Lease
+	owner           Owner
+	skipped         *skippedRows
 	seq             *sequenceAllocator
 	tombstones      *recentTombstones
 	recentlyChanged *recentlyChangedRows
@@ -62,6 +64,8 @@ func (p *Pipeline) newBackfillPublisher(
 		logEnd:          logEnd{source: p.cfg.Source, newCheck: p.cfg.NewCaughtUpCheck, progress: p.status, start: lease.Position()},
 		open:            p.cfg.OpenSink,
 		lease:           lease,
+		owner:           p.cfg.Owner,
+		skipped:         stream.skipped,
 		seq:             stream.seq,
 		tombstones:      stream.tombstones,
 		recentlyChanged: stream.recentlyChanged,
@@ -76,12 +80,12 @@ func (p *Pipeline) newBackfillPublisher(
 
 // Send assigns sequence numbers to messages, publishes them and returns once they are durable.
 // Unlike Publish, Send does not slow down while streamed changes are waiting, and must not be used
-// for a topic with tombstones. Its errors affect the pipeline as described for Publish.
+// for a topic with tombstones. As in the stream, a taken topic is a gap. Its errors affect the pipeline as described for Publish.
 func (p *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Message) error {
 	if err := p.seq.assignNumbers(ctx, p.lease, messages, time.Now()); err != nil {
 		return err
 	}
-	return p.publishAndHandleError(ctx, messages)
+	return p.publishAndHandleError(ctx, messages, p.skipped.skipTaken)
 }
 
 // ReserveSequenceNumbers reserves n sequence numbers and returns the first. Call it before reading
@@ -112,7 +116,7 @@ func (p *BackfillPublisher) ReserveAfterChanges(ctx context.Context) (int64, err
 //
 // An error also makes Pipeline.Run return, with three exceptions: ErrReadAgain, a failure to open
 // the sink, and an error of class Stop, which means that Kafka rejected a row for its size or
-// content.
+// content, or that the topic is taken.
 func (p *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
 	began := time.Now()
 	parts := slices.Collect(slices.Chunk(messages, partSize))
@@ -150,11 +154,11 @@ func (p *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, mess
 	if err != nil || len(messages) == 0 {
 		return err
 	}
-	return p.publishAndHandleError(ctx, messages)
+	return p.publishAndHandleError(ctx, messages, neverSkip)
 }
 
-func (p *BackfillPublisher) publishAndHandleError(ctx context.Context, messages []kafkasync.Message) error {
-	if err := p.publish(ctx, messages); err != nil {
+func (p *BackfillPublisher) publishAndHandleError(ctx context.Context, messages []kafkasync.Message, skip skipFunc) error {
+	if err := p.publish(ctx, messages, skip); err != nil {
 		err = fmt.Errorf("publishing existing rows: %w", err)
 
 		// If the backfill's own sink could not be opened (o.sink is nil), the pipeline keeps
@@ -174,7 +178,7 @@ func (p *BackfillPublisher) publishAndHandleError(ctx context.Context, messages 
 	return nil
 }
 
-func (p *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Message) error {
+func (p *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Message, skip skipFunc) error {
 	if p.sink == nil {
 		opened, err := p.open(ctx)
 		if err != nil {
@@ -186,6 +190,10 @@ func (p *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Me
 	}
 
 	if err := p.topics.reviveTopicsOf(ctx, messages); err != nil {
+		return err
+	}
+	messages, err := claimTopics(ctx, p.owner, p.sink, messages, skip)
+	if err != nil {
 		return err
 	}
 	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, messages); err != nil {

@@ -64,6 +64,11 @@ func (r *DropRun) ExistingTopics(ctx context.Context, names []string) ([]string,
 	return slicesx.Map(found, func(t sink.Topic) string { return t.Name }), err
 }
 
+// FindOtherWriters is that of Owner.
+func (r *DropRun) FindOtherWriters(ctx context.Context, tables []string) (map[string]OtherWriters, error) {
+	return r.out.owner.FindOtherWriters(ctx, tables)
+}
+
 // ReserveSequenceNumbers reserves n sequence numbers, and returns the first.
 func (r *DropRun) ReserveSequenceNumbers(ctx context.Context, n int64) (int64, error) {
 	return r.out.ReserveSequenceNumbers(ctx, n)
@@ -71,7 +76,7 @@ func (r *DropRun) ReserveSequenceNumbers(ctx context.Context, n int64) (int64, e
 
 // Publish returns once a numbered message is durable. A refusal does not end the run.
 func (r *DropRun) Publish(ctx context.Context, m kafkasync.Message) error {
-	return r.out.publishAndHandleError(ctx, []kafkasync.Message{m})
+	return r.out.publishAndHandleError(ctx, []kafkasync.Message{m}, neverSkip)
 }
 
 // CloseProducer frees the producer that Publish has opened, if any.

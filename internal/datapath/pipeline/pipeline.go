@@ -9,6 +9,7 @@
 //   - Even after a failure, the positions satisfy confirmed <= committed <= acknowledged <= read.
 //   - The publishing of a batch begins only while this node holds the pipeline's lease.
 //   - At most two batches are in memory.
+//   - No message goes to a topic that another program or installation had used first.
 //   - No change is skipped without a gap.
 //   - Nothing is retried. The caller restarts the pipeline from its checkpoint, with a new sink.
 package pipeline
@@ -56,6 +57,8 @@ type Config struct {
 	// publishes.
 	OpenSink func(context.Context) (sink.Sink, error)
 	Router   Router
+	// Owner may be nil if no other program can reach the broker.
+	Owner Owner
 
 	// Topics returns the topics of the captured tables. It is called after the source has been
 	// opened. If Topics is nil, the pipeline learns of a topic only at the topic's first message.
@@ -89,8 +92,8 @@ type Config struct {
 	// SkipsOddRows makes a route.RowError or a sink.RefusedError a gap of the row's table, instead
 	// of a stop.
 	SkipsOddRows bool
-	// IsTopicMixed reports whether a table's truncate could empty the rows of another database. The
-	// table then gets a gap instead. It may be nil.
+	// IsTopicMixed reports whether a table's truncate could empty the rows of another pipeline of
+	// the config file. The table then gets a gap instead. It may be nil.
 	IsTopicMixed func(table string) bool
 	// Drops may be nil. Dropped tables then get no truncate.
 	Drops Drops
@@ -151,6 +154,9 @@ func New(cfg Config) (*Pipeline, error) {
 	}
 	if cfg.DelayedTopics == nil {
 		cfg.DelayedTopics = &DelayedTopicGate{}
+	}
+	if cfg.Owner == nil {
+		cfg.Owner = soleOwner{}
 	}
 	if cfg.Drops == nil {
 		cfg.Drops = noDrops{}
@@ -218,9 +224,9 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	defer p.status.watchSink(out)()
 
 	if fresh {
-		// Check Kafka before creating a slot. If Kafka is down, the unused slot would retain WAL.
-		if err := out.EnsureTopicsExist(ctx, nil); err != nil {
-			return fmt.Errorf("preparing the topics: %w", err)
+		// Check this before creating a slot, which would retain WAL while the pipeline waits.
+		if err := p.requireName(ctx, out); err != nil {
+			return err
 		}
 	}
 	from, err := p.ensureStartPosition(ctx, lease)
@@ -242,22 +248,37 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 		return err
 	}
 
-	topics, err := p.cfg.Topics(ctx)
-	if err != nil {
-		return fmt.Errorf("resolving the topic names: %w", err)
-	}
-	if err := out.EnsureTopicsExist(ctx, topics); err != nil {
-		return fmt.Errorf("preparing the topics: %w", err)
-	}
-
 	known := p.newTopicMonitor(lease, out, fresh)
-	if err := known.checkTopicsAtStart(ctx); err != nil {
+	if err := p.prepareTopics(ctx, lease, out, known); err != nil {
 		return err
 	}
 
 	p.cfg.Dependents.BeginTracking(ctx)
 	p.status.SetState(Streaming, nil)
 	return p.streamChanges(ctx, lease, from, stream, out, known)
+}
+
+// prepareTopics creates, checks and claims the topics of the captured tables.
+func (p *Pipeline) prepareTopics(ctx context.Context, lease Lease, out sink.Sink, known *topicMonitor) error {
+	topics, err := p.cfg.Topics(ctx)
+	if err != nil {
+		return fmt.Errorf("resolving the topic names: %w", err)
+	}
+
+	if err := p.requireName(ctx, out); err != nil {
+		return err
+	}
+	if err := out.EnsureTopicsExist(ctx, topics); err != nil {
+		return fmt.Errorf("preparing the topics: %w", err)
+	}
+	if err := known.checkTopicsAtStart(ctx); err != nil {
+		return err
+	}
+
+	if err := p.cfg.Owner.ClaimAtStart(ctx, out, lease.CapturedTables(), known.fetchedIDs); err != nil {
+		return fmt.Errorf("claiming the topics: %w", err)
+	}
+	return nil
 }
 
 // ensureStartPosition returns the WAL or binlog position to read from. When the pipeline starts for

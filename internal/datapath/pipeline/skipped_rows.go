@@ -57,13 +57,21 @@ func (s *skippedRows) skip(c *source.Change, err error) bool {
 
 // withholdsTruncate reports whether a table's truncate could empty the rows of another database.
 // The sweep that then replaces it removes only rows that a consumer cannot load.
-func (s *skippedRows) withholdsTruncate(table string) bool {
-	if !s.isTopicMixed(table) {
+func (s *skippedRows) withholdsTruncate(table string, writers OtherWriters) bool {
+	if writers != SomeOtherWriter && !s.isTopicMixed(table) {
 		return false
 	}
 
 	s.add(source.Gap{Table: table, Kind: source.GapTruncate, Cause: causeMixedTruncate})
 	return true
+}
+
+// skipTaken reports whether a table's message may be skipped because its topic waits for adoption.
+func (s *skippedRows) skipTaken(table string, why *kafkasync.Fault) bool {
+	if s.enabled {
+		s.add(source.Gap{Table: table, Cause: why.What})
+	}
+	return s.enabled
 }
 
 // withoutRefused removes the messages that Kafka has refused in an earlier run.

@@ -36,6 +36,7 @@ func (p *Pipeline) streamChanges(
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router:          p.cfg.Router,
+		owner:           p.cfg.Owner,
 		dependents:      p.cfg.Dependents,
 		sink:            out,
 		lease:           lease,
@@ -204,6 +205,7 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 // publisher publishes batches one after the other.
 type publisher struct {
 	router          Router
+	owner           Owner
 	dependents      Dependents
 	sink            sink.Sink
 	lease           SequenceReservation
@@ -240,7 +242,11 @@ func (p *publisher) publishBatches(ctx, inFlightCtx context.Context, filled <-ch
 }
 
 func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) error {
-	if err := p.buildMessages(b); err != nil {
+	writers, err := findWritersOfTruncated(ctx, p.owner, b)
+	if err != nil {
+		return err
+	}
+	if err := p.buildMessages(b, writers); err != nil {
 		return err
 	}
 	if !p.buf.TouchQueries.Empty() {
@@ -250,6 +256,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 
 	began := time.Now()
 	if err := p.topics.reviveTopicsOf(ctx, p.msgs); err != nil {
+		return err
+	}
+	if p.msgs, err = claimTopics(ctx, p.owner, p.sink, p.msgs, p.skipped.skipTaken); err != nil {
 		return err
 	}
 	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
@@ -298,7 +307,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	return nil
 }
 
-func (p *publisher) buildMessages(b *source.Batch) error {
+func (p *publisher) buildMessages(b *source.Batch, writers map[string]OtherWriters) error {
 	p.buf.Reset()
 	p.msgs = p.msgs[:0]
 
@@ -315,7 +324,7 @@ func (p *publisher) buildMessages(b *source.Batch) error {
 		if err != nil && !p.skipped.skip(c, err) {
 			return fmt.Errorf("building the messages for a change to %s at %s: %w", c.Table.Name, c.Place, err)
 		}
-		if c.Op == kafkasync.Truncated && len(p.msgs) > before && p.skipped.withholdsTruncate(c.Table.Name) {
+		if c.Op == kafkasync.Truncated && len(p.msgs) > before && p.skipped.withholdsTruncate(c.Table.Name, writers[c.Table.Name]) {
 			p.msgs = p.msgs[:before]
 		}
 		p.msgs = p.dependents.AppendDocumentMessages(p.msgs, &p.buf, c)

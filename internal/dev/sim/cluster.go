@@ -159,7 +159,9 @@ func (s *Cluster) Parts(cfg *config.Config) node.Dependencies {
 	parts.Groups, parts.StoreGroups = s.Kafka, s.Kafka
 	parts.Topics = &grouptest.Scanner{Kafka: s.Kafka.Topics}
 	parts.KafkaClusterID = nil
-	parts.FindWriters = func(context.Context, []kafka.Topic) kafka.OtherWriters { return nil }
+	if parts.Records != nil {
+		parts.Records = s.Kafka.Reader
+	}
 	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) {
 		return s.Network.Listen(ctx, cfg.NodeID+":7480")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/control/installation/installationtest"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
@@ -36,8 +37,9 @@ type Kafka struct {
 	sinktest.Memory
 
 	Topics      *grouptest.Kafka
-	Unreachable atomic.Bool  // for the probe before a recovery
-	Latency     atomic.Int64 // of a publish; a time.Duration
+	Reader      *installationtest.Kafka // of the owners of names and topics
+	Unreachable atomic.Bool             // for the probe before a recovery
+	Latency     atomic.Int64            // of a publish; a time.Duration
 	FromNodes   Link
 
 	Mu     sync.Mutex
@@ -52,6 +54,7 @@ func NewKafka() *Kafka {
 	k := &Kafka{
 		Memory: sinktest.Memory{Partitions: Partitions}, Topics: grouptest.New(), Groups: map[string]bool{},
 	}
+	k.Reader = &installationtest.Kafka{Messages: &k.Memory}
 	k.Topics.Session = 10 * time.Second // as a store configures it
 	k.Topics.CreateTopic("items", Partitions, false)
 	return k
@@ -128,7 +131,8 @@ func (k *Kafka) TakeConsumerModes() (standalone []bool) {
 	return standalone
 }
 
-func (k *Kafka) hasMembers(name string) bool {
+// HasMembers reports whether a consumer has joined a group.
+func (k *Kafka) HasMembers(name string) bool {
 	return len(k.Topics.Group(name).PartitionsPerMember()) > 0
 }
 
@@ -136,7 +140,7 @@ var errHasMembers = errors.New("the group has members")
 
 // Reset implements leader.Groups.
 func (k *Kafka) Reset(_ context.Context, name, topic string, to consumer.Start) ([]consumer.PartitionLag, error) {
-	if k.hasMembers(name) {
+	if k.HasMembers(name) {
 		return nil, errHasMembers
 	}
 	for _, p := range k.Lag(name, topic) {
@@ -155,7 +159,7 @@ func (k *Kafka) Reset(_ context.Context, name, topic string, to consumer.Start) 
 
 // Delete implements leader.Groups.
 func (k *Kafka) Delete(_ context.Context, name string) error {
-	if k.hasMembers(name) {
+	if k.HasMembers(name) {
 		return errHasMembers
 	}
 	k.Topics.Group(name).ExpireOffsets()
@@ -176,7 +180,7 @@ func (k *Kafka) Find(_ context.Context, q kafka.GroupQuery) (kafka.GroupListing,
 	for _, name := range slices.DeleteFunc(k.GroupNames(), q.Skip) {
 		delete(found.Missing, name)
 		topics := []kafka.GroupTopic{k.progress(name, "items")}
-		found.Groups = append(found.Groups, kafka.Group{Name: name, Running: k.hasMembers(name), Topics: topics})
+		found.Groups = append(found.Groups, kafka.Group{Name: name, Running: k.HasMembers(name), Topics: topics})
 	}
 	return found, nil
 }

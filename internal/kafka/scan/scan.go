@@ -30,9 +30,9 @@ type Visit func(index int, r *group.Record) (more bool)
 
 // Reader reads topics.
 type Reader interface {
-	// Partitions returns the start and end offsets of a topic's partitions, including leaderless
-	// ones. It returns none if the topic does not exist.
-	Partitions(ctx context.Context, topic string) ([]group.Partition, error)
+	// Partitions returns the start and end offsets of the topics' partitions, including leaderless
+	// ones. It returns none for a topic that does not exist.
+	Partitions(ctx context.Context, topics ...string) ([]group.Partition, error)
 	// Read visits the records of distinct partitions, and moves each From past what it has read. A
 	// partition that fails does not stop the others.
 	Read(ctx context.Context, ranges []Range, visit Visit) error
@@ -56,7 +56,7 @@ type Kafka struct {
 const clientID = "kafkasync-scan"
 
 // Partitions implements Reader.
-func (k *Kafka) Partitions(ctx context.Context, topic string) (found []group.Partition, err error) {
+func (k *Kafka) Partitions(ctx context.Context, topics ...string) (found []group.Partition, err error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
@@ -67,7 +67,7 @@ func (k *Kafka) Partitions(ctx context.Context, topic string) (found []group.Par
 	}
 
 	offsets := &rdkafka.Offsets{Admin: k.admin, KeepLeaderless: true}
-	found, err = offsets.FetchEndOffsets(ctx, []string{topic})
+	found, err = offsets.FetchEndOffsets(ctx, topics)
 	if !rdkafka.IsConclusive(err) { // a new client might do better
 		k.closeLocked()
 	}

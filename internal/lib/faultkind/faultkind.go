@@ -44,6 +44,9 @@ const (
 	NeedsRecovery kafkasync.FaultKind = "needs-recovery"
 	// AwaitsResume is for a pipeline that stays stopped when its cause is gone.
 	AwaitsResume kafkasync.FaultKind = "awaits-resume"
+	// NameTaken and TopicTaken wait for 'kafkasync adopt', or for another config file.
+	NameTaken  kafkasync.FaultKind = "name-taken"
+	TopicTaken kafkasync.FaultKind = "topic-taken"
 )
 
 // The faults of a table or a store.

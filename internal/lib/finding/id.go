@@ -25,6 +25,7 @@ const (
 	WideBatches     = "K10"
 	GroupACLs       = "K11"
 	DelayerGroup    = "K12"
+	OtherOwner      = "K13"
 )
 
 // Stores.

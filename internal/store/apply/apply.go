@@ -34,6 +34,8 @@ type Config struct {
 	Writer     *write.Writer
 	Leader     target.Leader
 
+	Installation string // see kafkasync.Message
+
 	Slots     write.Slots // those of Loader
 	SmallSlot write.Slots // one more, reserved for small transactions
 	Memory    *write.Pool // for the IDs of merged backlogs
@@ -45,6 +47,12 @@ type Config struct {
 }
 
 func (c *Config) state() *record.Generation { return c.Leader.CachedState().StateOf(c.Generation) }
+
+// isOwnPipeline reports whether a message is from the store's pipeline. Another installation may
+// have a pipeline of that name, and publishes for a moment before this one learns of its adoption.
+func (c *Config) isOwnPipeline(m *kafkasync.Message) bool {
+	return m.Pipeline == c.Definition.Pipeline && (m.Installation == c.Installation || m.Installation == "")
+}
 
 // New returns a handler; it starts nothing.
 func New(cfg Config) *Handler { return &Handler{cfg: cfg} }

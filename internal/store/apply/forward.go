@@ -23,7 +23,7 @@ func (h *Handler) forwardMessagesToQueueTarget(ctx context.Context, cursor *grou
 	var truncate int64
 	for i := range batch {
 		switch m := &batch[i]; {
-		case m.Table != h.cfg.Definition.Table || m.Pipeline != h.cfg.Definition.Pipeline:
+		case m.Table != h.cfg.Definition.Table || !h.cfg.isOwnPipeline(m):
 			// Skip another table's message: several tables may share the topic.
 		case m.Dropped: // a store keeps its documents while its query fails
 		case m.Op == kafkasync.Truncated:

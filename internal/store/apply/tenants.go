@@ -27,7 +27,7 @@ func (h *Handler) documentOf(m *kafkasync.Message) (id []byte, owner string, ok 
 	table, owner := d.Tenants.Generalize(m.Table)
 
 	switch {
-	case table != d.Table || m.Pipeline != d.Pipeline, m.Dropped:
+	case table != d.Table || !h.cfg.isOwnPipeline(m), m.Dropped:
 		return nil, "", false
 	case owner == "":
 		return m.Key, "", true

@@ -144,6 +144,8 @@ func sentencesOfFault(kind kafkasync.FaultKind) (what, fix string) {
 
 		faultkind.NeedsRecovery: {"some changes cannot be read from the WAL or binlog"},
 		faultkind.AwaitsResume:  {"an error needs an operator's decision"},
+		faultkind.NameTaken:     {"another installation owns the config file's name"},
+		faultkind.TopicTaken:    {"a topic has another writer's records"},
 		faultkind.NoKey:         {"a table has no primary key"},
 		faultkind.View:          {"the store's table is a view"},
 		faultkind.AwaitsReindex: {"the running reindex has to finish first"},

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/admin"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/installation"
 	"github.com/kafkasync/kafkasync/internal/control/leader"
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/control/status"
@@ -102,10 +103,12 @@ func (n *Node) Start(t *testing.T) {
 		Siblings: func() supervisor.Pipelines { return n.Pipelines },
 	})
 
+	name := installation.NewName(installation.NameConfig{})
 	n.Raft = raft
 	n.Operator = &admin.Operator{
 		Peers:      raft,
 		Membership: raft,
+		Name:       name,
 		Logger:     quiet,
 		Hold:       raft.HoldLease,
 		Pipelines: supervisor.Pipelines{{
@@ -125,7 +128,7 @@ func (n *Node) Start(t *testing.T) {
 			},
 		}},
 	}
-	n.Stores = leader.New(&config.Config{}, raft, nil, n.Pipelines, quiet)
+	n.Stores = leader.New(&config.Config{}, name, raft, nil, n.Pipelines, quiet)
 
 	late, closeRaft := context.WithCancel(context.WithoutCancel(t.Context()))
 	ctx, cancel := context.WithCancel(late)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/control/migrate"
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
@@ -29,7 +30,7 @@ type Node struct {
 func Start(t *testing.T, dir string) *Node {
 	t.Helper()
 
-	raft, err := raftstate.New(raftstate.Config{ID: "a", Dir: dir, Logger: slog.New(slog.DiscardHandler)})
+	raft, err := raftstate.New(raftstate.Config{ID: "a", Dir: dir, Migration: migrate.Plan, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}

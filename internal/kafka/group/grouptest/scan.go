@@ -32,17 +32,19 @@ func (s *Scanner) Fetches() int {
 }
 
 // Partitions implements scan.Reader.
-func (s *Scanner) Partitions(_ context.Context, topic string) (found []group.Partition, _ error) {
+func (s *Scanner) Partitions(_ context.Context, names ...string) (found []group.Partition, _ error) {
 	s.Kafka.InspectTopics(func(topics map[string]*Topic) {
-		t := topics[topic]
-		if t == nil {
-			return
-		}
+		for _, name := range names {
+			t := topics[name]
+			if t == nil {
+				continue
+			}
 
-		for i, p := range t.Partitions {
-			found = append(found, group.Partition{
-				Topic: topic, ID: t.ID, Number: int32(i), Begin: p.Begin, End: p.End(), Leaderless: p.Led != nil,
-			})
+			for i, p := range t.Partitions {
+				found = append(found, group.Partition{
+					Topic: name, ID: t.ID, Number: int32(i), Begin: p.Begin, End: p.End(), Leaderless: p.Led != nil,
+				})
+			}
 		}
 	})
 	return found, nil

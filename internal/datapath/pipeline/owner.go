@@ -1,0 +1,106 @@
+package pipeline
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Owner keeps a pipeline from writing where another program or installation is the owner.
+// *installation.Topics implements it. Only ClaimAtStart must not run beside another call.
+type Owner interface {
+	// InstallationID returns the value of Message.Installation.
+	InstallationID() string
+	// RequireName fails if another installation owns the config file's name.
+	RequireName(ctx context.Context) error
+	// ClaimAtStart begins a run, and claims the topics of the captured tables. topicIDs has the ids
+	// of the topics that the run watches, and is nil if Kafka has not responded.
+	ClaimAtStart(ctx context.Context, out sink.Sink, tables []source.Coverage, topicIDs map[string]string) error
+	// ClaimFor claims the topics of messages. It returns a fault for each that another writer has.
+	ClaimFor(ctx context.Context, out sink.Sink, msgs []kafkasync.Message) (taken map[string]*kafkasync.Fault, err error)
+	// FindOtherWriters reads the latest messages in the topics of tables that need a truncate.
+	FindOtherWriters(ctx context.Context, tables []string) (byTable map[string]OtherWriters, err error)
+}
+
+// OtherWriters says whether the pipelines of other config files publish to a topic.
+type OtherWriters int
+
+// The values of OtherWriters.
+const (
+	NoOtherWriter OtherWriters = iota
+	SomeOtherWriter
+	UnknownWriters // the topic cannot be read
+)
+
+// requireName waits for Kafka first, because the sink explains an outage best.
+func (p *Pipeline) requireName(ctx context.Context, out sink.Sink) error {
+	if err := out.EnsureTopicsExist(ctx, nil); err != nil {
+		return fmt.Errorf("preparing the topics: %w", err)
+	}
+	return p.cfg.Owner.RequireName(ctx)
+}
+
+// skipFunc reports whether a table's messages may be left out, because its topic is taken.
+type skipFunc func(table string, why *kafkasync.Fault) bool
+
+func neverSkip(string, *kafkasync.Fault) bool { return false }
+
+// claimTopics precedes the publishing of messages, and names the installation in them. It returns
+// those that may be published, or the fault of one that can be neither published nor skipped.
+func claimTopics(ctx context.Context, owner Owner, out sink.Sink, msgs []kafkasync.Message, skip skipFunc) ([]kafkasync.Message, error) {
+	taken, err := owner.ClaimFor(ctx, out, msgs)
+	if err != nil {
+		return nil, fmt.Errorf("claiming topics: %w", err)
+	}
+
+	id := owner.InstallationID()
+	for i := range msgs {
+		m := &msgs[i]
+		m.Installation = id
+		if why := taken[m.Topic]; why != nil && !skip(m.Table, why) {
+			return nil, why
+		}
+	}
+
+	if len(taken) == 0 {
+		return msgs, nil
+	}
+	return slicesx.WithoutFunc(msgs, func(m kafkasync.Message) bool { return taken[m.Topic] != nil }), nil
+}
+
+// findWritersOfTruncated looks for other writers once for all tables that a batch truncates.
+func findWritersOfTruncated(ctx context.Context, owner Owner, b *source.Batch) (map[string]OtherWriters, error) {
+	var tables []string
+	for i := range b.Changes {
+		if c := &b.Changes[i]; c.Op == kafkasync.Truncated {
+			tables = append(tables, c.Table.Name)
+		}
+	}
+
+	if len(tables) == 0 {
+		return nil, nil
+	}
+	return owner.FindOtherWriters(ctx, tables)
+}
+
+// soleOwner is the Owner of a pipeline whose broker nobody else can reach.
+type soleOwner struct{}
+
+func (soleOwner) InstallationID() string            { return "" }
+func (soleOwner) RequireName(context.Context) error { return nil }
+
+func (soleOwner) ClaimAtStart(context.Context, sink.Sink, []source.Coverage, map[string]string) error {
+	return nil
+}
+
+func (soleOwner) ClaimFor(context.Context, sink.Sink, []kafkasync.Message) (map[string]*kafkasync.Fault, error) {
+	return nil, nil
+}
+
+func (soleOwner) FindOtherWriters(context.Context, []string) (map[string]OtherWriters, error) {
+	return nil, nil
+}
