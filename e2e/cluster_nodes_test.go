@@ -51,8 +51,7 @@ func newTestCluster(t testing.TB, f buildVariant, kafka, pipelines string) *test
 		list = append(list, fmt.Sprintf("- {id: %s, raft: %q, http: %q}", id, c.raft[id], s.http))
 	}
 
-	// Unique, because the tests share a Kafka and the name prefixes the consumer groups.
-	name := fmt.Sprintf("e2e-%d-%d", os.Getpid(), lastID.Add(1))
+	name := uniqueName()
 	c.text = fmt.Sprintf("name: %s\nhttp: {token: %s}\ncluster:\n  nodes:\n%s\nkafka:\n%s\n", name, operatorToken,
 		indent(indent(strings.Join(list, "\n"))), indent(kafka))
 

@@ -35,15 +35,30 @@ func TestRecover_AdoptsOrReplacesSlotAfterDataDirLoss(t *testing.T) {
 		s.write(false) // the slot retains this change
 		s.start()
 
-		message := s.awaitHalted("stopped",
-			"there is already a replication slot kafkasync_adopted, which this pipeline did not create")
-		s.runFix(s.commandIn(message)...)
+		s.awaitHalted("stopped", "belongs to another kafkasync")
+		s.runFix("recover", s.name, "--adopt-slot")
 
 		s.writePublished()
 		s.checkGaps(s.gaps(len(scenarioTables)), true)
 		if gaps := s.status().Gaps; gaps[0].From != "" || gaps[1].From != "" {
 			t.Errorf("got the gaps %+v, want them to begin at the tables' beginning", gaps)
 		}
+		s.end()
+	})
+
+	t.Run("under another name, the slot still needs a command", func(t *testing.T) {
+		s := newScenario(t, devtest.Postgres(t), "renamed")
+		s.begin()
+		s.writePublished()
+
+		forget(s)
+		s.sandbox.name = uniqueName()
+		s.configure(s.url, "- {match: public.*, topic: '"+s.topic+"-new-{table}'}")
+		s.start()
+
+		message := s.awaitHalted("stopped",
+			"there is already a replication slot kafkasync_renamed, which this pipeline did not create")
+		s.runFix(s.commandIn(message)...)
 		s.end()
 	})
 
@@ -57,11 +72,11 @@ func TestRecover_AdoptsOrReplacesSlotAfterDataDirLoss(t *testing.T) {
 		s.writeLost()
 
 		s.start()
-		s.node.awaitState(t, "streaming")
+		s.awaitHalted("stopped", "belongs to another kafkasync")
+		s.runFix("adopt", "--yes")
 
 		s.writePublished()
-		s.gaps(0) // no state is left to record a gap in
-		s.checkMarks()
+		s.checkGaps(s.gaps(len(scenarioTables)), true)
 		s.end()
 	})
 }

@@ -83,6 +83,7 @@ func newApplication(t *testing.T, db unprivileged) (application, string) {
 	// One topic spares the shared broker 130 of them.
 	wildcard := regexp.MustCompile(`(?m)^      - match: .*\*.*$`)
 	a.write(t, wildcard.ReplaceAllString(a.text(t), "$0\n        topic: "+devtest.Topic(t)))
+	a.useOwnName(t)
 	return a, output
 }
 

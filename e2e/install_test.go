@@ -218,6 +218,7 @@ func checkInstalledProgramStreams(t *testing.T, root *emptyRoot, program, url, b
 
 	s.mustRun(t, "init", "--database", url, "--brokers", brokers, "--listen", s.http,
 		"--data-dir", root.file("var/lib/kafkasync"))
+	s.useOwnName(t)
 	s.mustRun(t, "check")
 	n := s.start(t)
 	n.awaitState(t, "streaming")

@@ -40,8 +40,7 @@ func newSandbox(t testing.TB, f buildVariant, kafka, pipelines string) *sandbox 
 	t.Helper()
 	s := &sandbox{binary: binary(t, f), dir: t.TempDir(), http: devtest.FreeAddress(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
-	// Unique, because the tests share a Kafka and the name prefixes the consumer groups.
-	s.name = fmt.Sprintf("e2e-%d-%d", os.Getpid(), lastID.Add(1))
+	s.name = uniqueName()
 
 	s.rewrite(t, kafka, pipelines)
 	return s
@@ -62,6 +61,16 @@ func (s *sandbox) write(t testing.TB, text string) {
 		t.Fatal(err)
 	}
 }
+
+// useOwnName gives a file of init a name that no other test has on the shared Kafka.
+func (s *sandbox) useOwnName(t testing.TB) {
+	t.Helper()
+	s.name = uniqueName()
+	s.write(t, s.text(t)+"name: "+s.name+"\n")
+}
+
+// uniqueName returns a name for an installation. The tests share a Kafka, where a name has one owner.
+func uniqueName() string { return fmt.Sprintf("e2e-%d-%d", os.Getpid(), lastID.Add(1)) }
 
 // kafkaSection returns the contents of the config section "kafka".
 func kafkaSection(brokers string, partitions int) string {

@@ -69,8 +69,7 @@ func (s *scenario) configure(url, rules string) {
 	if s.sandbox == nil {
 		s.sandbox = newSandbox(s.t, raceBuild, kafka, pipelineText(s.name, url, rules))
 	}
-	s.sandbox.write(s.t, fmt.Sprintf("data_dir: %s/data\nhttp: {listen: %q, token: %s}\nkafka:\n%s\npipelines:\n%s\n",
-		s.sandbox.dir, s.sandbox.http, operatorToken, indent(kafka), indent(pipelineText(s.name, url, rules))))
+	s.sandbox.rewrite(s.t, kafka, pipelineText(s.name, url, rules))
 }
 
 // database returns the name of the database.

@@ -269,7 +269,7 @@ func (c *cacheCluster) configure(query string) {
 
 	c.text = c.baseConfig + fmt.Sprintf(store, query, devtest.Redis(c.t).URL(), c.prefix)
 	for _, id := range nodeIDs {
-		c.rewrite(c.t, id, c.db.pipeline("- match: public.products"))
+		c.rewrite(c.t, id, c.db.pipeline("- {match: public.products, topic: "+c.prefix+"}"))
 	}
 }
 

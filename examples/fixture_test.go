@@ -110,7 +110,7 @@ func (f *fixture) writeConfig(t *testing.T, dir string, port int) string {
 		"- match: public.categories\n        topic: "+f.topic+"-categories\n", 1)
 
 	text := fmt.Sprintf(`
-name: examples
+name: %s
 data_dir: %s
 http: {listen: "127.0.0.1:%d", token: examples}
 kafka:
@@ -121,7 +121,7 @@ pipelines:
     bigint: %s
     source:
       postgres: {url: %q}
-%s`, filepath.Join(dir, "data"), port, f.brokers, f.bigint, f.url, rules)
+%s`, f.topic, filepath.Join(dir, "data"), port, f.brokers, f.bigint, f.url, rules)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -130,7 +130,7 @@ func runPipeline(ctx context.Context, r *rig.Rig, url, statement string, message
 	node, err := r.NewKafkasync(ctx, program.Config{Name: name, Pipeline: program.Keys{
 		"source":   program.Keys{"postgres": program.Keys{"url": url}},
 		"backfill": "gaps",
-		"tables":   []program.Keys{{"match": "public.attach", "topic": name, "delay": 0}},
+		"tables":   []program.Keys{{"match": "public.attach", "topic": name, "shared": true, "delay": 0}},
 	}})
 	if err != nil {
 		return 0, err

@@ -109,7 +109,7 @@ func (t *trial) withNode(ctx context.Context, cascades string, do func(*program.
 			"source":   t.db.Source(database.Name),
 			"backfill": "off",
 			"cascades": cascades,
-			"tables":   []program.Keys{{"match": database.Name + ".children", "topic": topic, "delay": 0}},
+			"tables":   []program.Keys{{"match": database.Name + ".children", "topic": topic, "shared": true, "delay": 0}},
 		},
 	})
 	if err != nil {

@@ -129,7 +129,9 @@ func (d *deployment) newKafkasync(ctx context.Context, c *contender) (*program.P
 			"name":     ownPipeline,
 			"source":   d.db.Source(database.Name),
 			"backfill": "off",
-			"tables":   []program.Keys{{"match": schema + "t*", "topic": "debezium." + schema + "{table}", "delay": c.delay.String()}},
+			"tables": []program.Keys{
+				{"match": schema + "t*", "topic": "debezium." + schema + "{table}", "shared": true, "delay": c.delay.String()},
+			},
 		},
 	})
 	if err != nil {

@@ -38,7 +38,7 @@ func (t *tablesRun) measure(ctx context.Context) (err error) {
 			"source":   t.DB.Source(database.Name),
 			"backfill": "gaps",
 			"tables": []program.Keys{
-				{"match": "public.products", "topic": rig.Topic, "delay": program.LongDelay.String()},
+				{"match": "public.products", "topic": rig.Topic, "shared": true, "delay": program.LongDelay.String()},
 				{"match": "public.gap*", "topic": "{table}", "delay": program.LongDelay.String()},
 			},
 		},

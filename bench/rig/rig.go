@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -41,7 +42,8 @@ type Rig struct {
 	EngineURL string
 	EnginePID int
 
-	closers []func() error
+	closers       []func() error
+	installations int
 }
 
 // Start installs the servers and further components, starts the servers except OpenSearch, builds
@@ -158,6 +160,14 @@ func (r *Rig) Close() (err error) {
 // NewKafkasync writes a config file with the API token. Its broker defaults to the rig's Kafka.
 func (r *Rig) NewKafkasync(ctx context.Context, c program.Config) (*program.Kafkasync, error) {
 	c.Token = program.Token
+
+	// Each file is a new installation, which would wait for the name of an earlier one.
+	pipeline := program.Keys{"name": c.Name}
+	maps.Copy(pipeline, c.Pipeline)
+	r.installations++
+	c.Name = fmt.Sprint(c.Name, "-", r.installations)
+	c.Pipeline = pipeline
+
 	if c.Kafka == nil {
 		c.Kafka = program.Keys{"brokers": []string{r.Kafka.Brokers()}}
 	}

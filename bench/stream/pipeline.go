@@ -22,7 +22,7 @@ type pipeline struct {
 
 // newPipeline writes the config file. rules follow the rule for the products.
 func newPipeline(ctx context.Context, r *rig.Rig, name, topic string, rules ...program.Keys) (_ *pipeline, err error) {
-	products := program.Keys{"match": productsTable(r), "topic": topic, "delay": program.LongDelay.String()}
+	products := program.Keys{"match": productsTable(r), "topic": topic, "shared": true, "delay": program.LongDelay.String()}
 	config := program.Config{
 		Name: name,
 		Pipeline: program.Keys{

@@ -47,6 +47,7 @@ const table = `CREATE TABLE %[1]s (
 			'infinity', '24:00:00', NULL, '-infinity', '18446744073709551615')`
 
 const file = `
+name: %s
 data_dir: %s
 http: {listen: "127.0.0.1:%d"}
 kafka: {brokers: [%q], topics: {partitions: 1}}
@@ -149,7 +150,7 @@ func startNode(t *testing.T, brokers, registry, topic string, formats []string) 
 		Ready: func(context.Context, []int) bool { return true },
 		Lines: func(dir string, ports [][]int) ([][]string, error) {
 			path := filepath.Join(dir, "kafkasync.yaml")
-			text := fmt.Sprintf(file, filepath.Join(dir, "data"), ports[0][0], brokers, registry, url) + rules.String()
+			text := fmt.Sprintf(file, topic, filepath.Join(dir, "data"), ports[0][0], brokers, registry, url) + rules.String()
 			line := []string{filepath.Join(bin, "kafkasync"), "run", "-c", path}
 			return [][]string{line}, os.WriteFile(path, []byte(text), 0o600)
 		},
