@@ -21,7 +21,7 @@ func TestRewriteDocuments_WaitsForInvisibleCommit(t *testing.T) {
 func TestFailingDocument_IsRetriedBeforeOtherRejectedOnes(t *testing.T) {
 	s := newWriteFixture(map[string]string{"1": "one", "2": "two"})
 	s.record.Next.Rejected = []record.Rejection{
-		{ID: "1", Why: "every write of the document fails: 500"},
+		{ID: "1", Why: "every write of the document fails: 500", Failing: true},
 		{ID: "2", Why: "ugly"},
 	}
 

@@ -217,8 +217,8 @@ func TestHandleMessages_RecordsRejectedDocumentAndContinues(t *testing.T) {
 
 	s.handle(t, batch...)
 	s.requireDocuments(t, `1={"name":"one"}@20 2={}@2 5={"name":"five"}@20`)
-	want := "[{2 several rows} {3 ugly} " +
-		"{4 kafkasync cannot process the document because of a bug: index out of range}]"
+	want := "[{2 several rows false} {3 ugly false} " +
+		"{4 kafkasync cannot process the document because of a bug: index out of range false}]"
 	if got := fmt.Sprint(s.record.Next.Rejected); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}

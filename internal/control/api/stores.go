@@ -153,11 +153,6 @@ func (t *StoreTable) NameWithMaxLag() string {
 	return t.Name + " (lag up to " + human.Seconds(max(*t.DelaySeconds, 0.1)) + ")"
 }
 
-// ReasonNotCaptured is how StoreTable.Reason starts for a table that is listed in its pipeline's
-// Uncaptured. The cause follows, after a colon. The reason of a pass stores it, so its wording is a
-// stored format.
-const ReasonNotCaptured = "the table is not captured"
-
 // The values of StoreTable.Mode: how a change to the table reaches the documents.
 const (
 	TableTraced     = "traced"     // only the affected documents are reloaded

@@ -68,7 +68,7 @@ func loadsOf(stores []api.Store) (all []fact) {
 			stage, does = "reindexing", "began a reindex, because "+s.Loading.Why
 		}
 
-		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, Text: "Store " + s.Name + " " + does}
+		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, Text: api.StoreSubject(s.Name) + " " + does}
 		all = append(all, newFact("load/"+s.Name+"/"+s.Generation+"/"+stage, e))
 	}
 	return all

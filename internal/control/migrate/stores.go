@@ -3,12 +3,14 @@ package migrate
 import (
 	"encoding/json"
 	"fmt"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// planStores gives a kind to the passes and reindexes that the formats up to 12 knew by a sentence.
+// planStores gives a kind to the passes, reindexes and rejections that the formats up to 12 knew by
+// a sentence.
 func planStores(s *state.State) (commands []state.Command, _ error) {
 	for name, text := range state.StoreRecordsBucket().All(s) {
 		var known record.Record
@@ -35,6 +37,13 @@ func addKinds(known *record.Record) (changed bool) {
 		if gen.OutdatedKind == "" && outdated != "" {
 			gen.OutdatedKind = outdated
 			changed = true
+		}
+
+		for i := range gen.Rejected {
+			if r := &gen.Rejected[i]; !r.Failing && strings.HasPrefix(r.Why, "every write of the document fails: ") {
+				r.Failing = true
+				changed = true
+			}
 		}
 
 		for _, r := range requestsOf(&gen.Passes) {

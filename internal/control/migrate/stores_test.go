@@ -77,3 +77,12 @@ func TestPlan_KeepsRunningVerification(t *testing.T) {
 		t.Errorf("got %+v, want the stored progress", got)
 	}
 }
+
+func TestPlan_MarksDocumentsWhoseWritesFail(t *testing.T) {
+	known := migratedStore(t, `{"served":{"name":"1","refused":[
+		{"id":"1","why":"every write of the document fails: 500"},{"id":"2","why":"out of range"}]}}`)
+
+	if got := known.Live.Rejected; len(got) != 2 || !got[0].Failing || got[1].Failing {
+		t.Errorf("got %+v, want only the first of two documents failing", got)
+	}
+}

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -211,5 +212,22 @@ func TestSupervisor_LogLevelAndMessageDependOnErrorClass(t *testing.T) {
 				t.Errorf("class %s: got %q, want one line with %q", class, got, want)
 			}
 		})
+	}
+}
+
+func TestResumeHint_DependsOnKindAndNotOnWording(t *testing.T) {
+	for _, tt := range []struct {
+		fault kafkasync.Fault
+		want  kafkasync.FaultKind
+	}{
+		{kafkasync.Fault{Kind: faultkind.NeedsRecovery, Fix: "skip the changes"}, faultkind.NeedsRecovery},
+		{kafkasync.Fault{Fix: "kafkasync recover shop does not help here"}, faultkind.AwaitsResume},
+	} {
+		_, got := kafkasync.FaultOf(withResumeHint("shop", &tt.fault))
+
+		hasHint := strings.Contains(got.Fix, ResumeCommand("shop"))
+		if got.Kind != tt.want || hasHint != (tt.want == faultkind.AwaitsResume) {
+			t.Errorf("got the kind %q and the fix %q, want %q, and the hint only for %q", got.Kind, got.Fix, tt.want, faultkind.AwaitsResume)
+		}
 	}
 }

@@ -98,6 +98,7 @@ func (l *allowList) allowStores() {
 	l.allow(api.Damage{}, "Since Missing Sampled State RepairAt")
 	l.allow(api.SpotChecks{}, "AgeSeconds Sampled Inconclusive DamageFound")
 	l.allow(record.Verification{}, "ID Automatic Repair Began Ended Superseded Omitted")
+	l.allow(record.Rejection{}, "Failing")
 	l.allow(record.Counts{}, "Checked Missing Different Extra Repaired")
 
 	l.allow(api.StoreCost{}, "RecentSeconds")

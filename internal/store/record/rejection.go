@@ -10,6 +10,8 @@ import (
 type Rejection struct {
 	ID  string `json:"id"`
 	Why string `json:"why"`
+	// Failing is set if the target has not refused the document, but every write of it fails.
+	Failing bool `json:"failing,omitempty"`
 }
 
 // MaxListedRejections is how many rejected documents are listed for a generation. If more are

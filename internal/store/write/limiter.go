@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -139,9 +138,10 @@ const (
 	// FailingFor is how long it must also have failed. The cause may pass, as a row lock does, so
 	// the document is retried at the same interval.
 	FailingFor = 30 * time.Second
-	// failingReason begins the reason of such a rejection.
-	failingReason = "every write of the document fails: "
 )
+
+// failingError is the reason of such a rejection.
+type failingError struct{ error }
 
 // failures tracks the documents whose requests fail even when they are sent alone.
 type failures struct {
@@ -207,12 +207,12 @@ func (w *Writer) blame(id string, err error, rejected map[string]error) error {
 	one := w.failures.recordFailure(id)
 	known := w.cfg.state()
 
-	switch why := known.Rejections()[id]; {
-	case strings.HasPrefix(why, failingReason):
-		rejected[id] = errors.New(why)
+	switch {
+	case slices.Contains(FailingIDs(known), id):
+		rejected[id] = failingError{errors.New(known.Rejections()[id])}
 	// If many documents fail, a part of the target is down.
 	case one.strikes >= MaxStrikes && time.Since(one.since) >= FailingFor && len(known.Rejected) < record.MaxListedRejections/2:
-		rejected[id] = errors.New(failingReason + kafkasync.Flatten(err).What)
+		rejected[id] = failingError{errors.New("every write of the document fails: " + kafkasync.Flatten(err).What)}
 	case one.strikes > 0 || one.times > 1 && !kafkasync.Unreachable(err):
 		return &condition.DocumentError{ID: id, Err: err}
 	default:
@@ -224,7 +224,7 @@ func (w *Writer) blame(id string, err error, rejected map[string]error) error {
 // FailingIDs returns the documents that blame has rejected. Retry them every FailingFor.
 func FailingIDs(known *record.Generation) (ids []string) {
 	for _, r := range known.Rejected {
-		if strings.HasPrefix(r.Why, failingReason) {
+		if r.Failing {
 			ids = append(ids, r.ID)
 		}
 	}

@@ -212,7 +212,8 @@ func (w *Writer) reportRejections(ctx context.Context, docs []target.Document, r
 		switch why := record.Truncate(rejected[id].Error(), record.MaxReasonBytes); {
 		case listed && why == was:
 		case listed, len(e.Rejected) < room:
-			e.Rejected = append(e.Rejected, record.Rejection{ID: id, Why: why})
+			_, failing := errors.AsType[failingError](rejected[id])
+			e.Rejected = append(e.Rejected, record.Rejection{ID: id, Why: why, Failing: failing})
 		case w.cfg.isLoading() && w.cfg.Target.Switch != nil && known.CountsRejections():
 			e.MoreRejected = true
 			e.Unlisted++
