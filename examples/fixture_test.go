@@ -110,7 +110,7 @@ func (f *fixture) writeConfig(t *testing.T, dir string, port int) string {
 		"- match: public.categories\n        topic: "+f.topic+"-categories\n", 1)
 
 	text := fmt.Sprintf(`
-name: %s
+name: %.40s
 data_dir: %s
 http: {listen: "127.0.0.1:%d", token: examples}
 kafka:

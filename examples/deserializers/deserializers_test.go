@@ -47,7 +47,7 @@ const table = `CREATE TABLE %[1]s (
 			'infinity', '24:00:00', NULL, '-infinity', '18446744073709551615')`
 
 const file = `
-name: %s
+name: %.40s
 data_dir: %s
 http: {listen: "127.0.0.1:%d"}
 kafka: {brokers: [%q], topics: {partitions: 1}}
