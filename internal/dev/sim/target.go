@@ -12,12 +12,13 @@ import (
 // TargetKind is a target in the config file. Its address is never used.
 type TargetKind struct{ Name, Settings string }
 
+// The kinds of targets.
 var (
-	// has an index for each generation, and switches between them
+	// Index has an index for each generation, and switches between them.
 	Index = TargetKind{"opensearch", `{url: "http://search", index: items}`}
-	// has a single index
+	// Cache has a single index.
 	Cache = TargetKind{"redis", `{url: "redis://cache", prefix: "items:"}`}
-	// has a single index, and cannot be read back
+	// Receiver has a single index, and cannot be read back.
 	Receiver = TargetKind{"http", `{url: "http://receiver"}`}
 )
 

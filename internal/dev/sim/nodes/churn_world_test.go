@@ -27,8 +27,8 @@ import (
 // passingPrefix begins the name of each schema, topic and consumer group that comes and goes.
 const passingPrefix = "passing_"
 
-// churnWorld is a sim.StoreCluster whose tables come and go, each with a topic that has a delay. The
-// delayers are the real ones. The test plays the source's part in DDL.
+// churnWorld is a sim.StoreCluster whose tables come and go, each with a topic that has a delay.
+// The delayers are the real ones. The test plays the source's part in DDL.
 type churnWorld struct {
 	*sim.StoreCluster
 

@@ -36,7 +36,8 @@ func (d droppingSource) Open(ctx context.Context, from source.Position, memory s
 
 func (droppingSource) NamesInUse(context.Context, []string) ([]string, error) { return nil, nil }
 
-// dropAge is how long ago a test's drop has happened. An hour of three nodes takes long to simulate.
+// dropAge is how long ago a test's drop has happened. An hour of three nodes takes long to
+// simulate.
 const dropAge = 57 * time.Minute
 
 // allowDrops must be called before the nodes start.

@@ -63,7 +63,8 @@ func TestConditions_EveryPairIsShownEverywhere(t *testing.T) {
 	})
 }
 
-// expectShown checks the status as JSON, as the problems of 'status' and 'store list', and on the page.
+// expectShown checks the status as JSON, as the problems of 'status' and 'store list', and on the
+// page.
 func expectShown(s *sim.Cluster, injected map[string]condition.Set) {
 	status := s.Status()
 	views := map[string]string{

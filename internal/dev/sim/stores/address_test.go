@@ -29,7 +29,8 @@ func (a *simAddress) move() {
 	a.moves.Add(1)
 }
 
-// expectStillWaiting changes rows, and requires that status names the address, and that no reindex runs.
+// expectStillWaiting changes rows, and requires that status names the address, and that no reindex
+// runs.
 func expectStillWaiting(s *sim.StoreCluster, d time.Duration, generation string) {
 	s.T.Helper()
 	for began := time.Now(); time.Since(began) < d; sim.Sleep(10 * time.Second) {
