@@ -25,7 +25,7 @@ func (c *Condition) ForVisitor() Text {
 	}
 
 	headline, hasOwn := headlineOfKind(c.Kind)
-	if public, known := c.Text.forVisitor(); known && !hasOwn {
+	if public, known := c.textForVisitor(); known && !hasOwn {
 		return public
 	}
 	return Text{What: headline, Fix: FixNeedsToken, Redacted: true}
@@ -33,15 +33,15 @@ func (c *Condition) ForVisitor() Text {
 
 // FaultForVisitor returns what a visitor may see of a fault, or nil if its kind does not say.
 func FaultForVisitor(f *kafkasync.Fault) *kafkasync.Fault {
-	public, known := new(TextOf(f)).forVisitor()
+	public, known := new(TextOf(f)).textForVisitor()
 	if !known {
 		return nil
 	}
 	return public.Fault().WithKind(f.Kind)
 }
 
-// forVisitor goes by the kind of the fault that the text describes.
-func (t *Text) forVisitor() (public Text, known bool) {
+// textForVisitor goes by the kind of the fault that the text describes.
+func (t *Text) textForVisitor() (public Text, known bool) {
 	if faultHasPublicSentences(t.Reason) && !t.Opaque && !t.Step {
 		return t.withoutDetails(), true
 	}
