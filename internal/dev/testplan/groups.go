@@ -35,7 +35,7 @@ func (r *repo) group(g group, patterns []string) (dirs []string, _ error) {
 	for _, pattern := range patterns {
 		matched := slices.DeleteFunc(r.withTests(), func(p *pkg) bool { return !r.matches(pattern, p) })
 		if len(matched) == 0 {
-			return nil, fmt.Errorf("no package with tests matches %s, want a pattern such as ./source/...", pattern)
+			return nil, fmt.Errorf("no package with tests matches %s, want a pattern such as ./source/... or ./e2e", pattern)
 		}
 
 		for _, p := range matched {

@@ -95,8 +95,8 @@ func TestChange_SelectsWhatItCanAffect(t *testing.T) {
 
 	for file, want := range map[string]struct{ packages, tests string }{
 		"README.md":              {"", "TestLinks"},
-		"manual/db.md":             {"", "TestLinks TestManual"},
-		"manual/guides/new.md":     {"", "TestGap TestLinks"},
+		"manual/db.md":           {"", "TestLinks TestManual"},
+		"manual/guides/new.md":   {"", "TestGap TestLinks"},
 		"Dockerfile":             {"", "TestImage"},
 		"deleted.png":            {"", "TestLinks"},
 		"cmd/kafkasync/flags.go": {"", "TestCache TestGap TestKill TestLinks TestShop TestTable"},
