@@ -23,7 +23,7 @@ var layers = map[string][]string{
 	"source":            {"internal/lib"},
 	"sink":              {"internal/lib", "internal/kafka"},
 	"consumer":          {"internal/lib", "internal/kafka"},
-	"raftstate":         {"internal/lib", "source"},
+	"raftstate":         {"internal/lib", "source", "sink"},
 	"delayer":           {"internal/lib", "internal/kafka", "sink"},
 	"internal/datapath": {"internal/lib", "source", "sink"},
 	"internal/store":    {"internal/lib", "internal/kafka", "source", "consumer", "internal/datapath"},
