@@ -39,11 +39,15 @@ func (n *Node) newTopics(pipeline string, router *route.Router, log *slog.Logger
 }
 
 // forgetClaimsOfDeletedTopics keeps the Raft state from growing with scratch tables, until ctx ends.
+// The first round comes early, because a node may never lead for a whole interval.
 func (n *Node) forgetClaimsOfDeletedTopics(ctx context.Context) {
-	for n.deps.Records != nil && wait.For(ctx, forgetClaimsEvery) {
-		if !cluster.IsLeader(n.raft.Status()) {
+	var last time.Time
+	for n.deps.Records != nil && wait.For(ctx, n.deps.Timing.CheckTopicsEvery) {
+		if !cluster.IsLeader(n.raft.Status()) || time.Since(last) < forgetClaimsEvery {
 			continue
 		}
+
+		last = time.Now()
 		if err := installation.ForgetDeletedTopics(ctx, n.raft, n.deps.Records); err != nil {
 			n.log.DebugContext(ctx, "could not forget the claims of deleted topics", "err", err)
 		}
