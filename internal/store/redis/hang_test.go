@@ -29,7 +29,10 @@ func TestWrapWithRemedy_GivesHungServerOneCause(t *testing.T) {
 		k.wrapWithRemedy("reading from", syscall.ECONNRESET),
 		&condition.DocumentError{ID: "7", Err: k.wrapWithRemedy("writing documents to", os.ErrDeadlineExceeded)},
 	} {
-		all = all.With(condition.Of("", err).WithoutRowData()...)
+		for _, c := range condition.Of("", err) {
+			c.Text = c.WithoutRowData()
+			all = all.With(c)
+		}
 	}
 
 	if len(all) != 1 || all[0].Headline() != "Redis at cache:6379 does not respond" || all[0].Detail == "" {
