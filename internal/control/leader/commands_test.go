@@ -23,7 +23,7 @@ func TestDrop_WaitsUntilRemovedStoreHasStopped(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				s := New(&config.Config{}, nil, nil, nil, slog.New(slog.DiscardHandler))
+				s := New(&config.Config{}, nil, nil, nil, nil, slog.New(slog.DiscardHandler))
 				report := &record.Report{Process: "1"}
 				s.stores.Receive("search", report)
 				s.stores.SetStores(nil)

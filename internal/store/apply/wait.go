@@ -169,7 +169,7 @@ func (w *work) waitInterleaved(ctx context.Context, docs []*pendingDoc, yield yi
 	for _, p := range own.pieces {
 		p.in.await(ctx)
 	}
-	return own.pieces, nil //nolint:nilerr // record finds that documents are left
+	return own.pieces, nil // record finds that documents are left
 }
 
 // yieldOldest returns false if the turn fails, or if all of own are already taken.
