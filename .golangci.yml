@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 30m # in CI the linter runs beside the tests, at the lowest priority
+  timeout: 75m # it runs at the lowest priority, and so ends after the tests of a cold gate
   tests: true
 
 linters:
