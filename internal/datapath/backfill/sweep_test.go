@@ -178,13 +178,18 @@ func TestSweep_IsNotPostponedForeverForEmptyTable(t *testing.T) {
 		w.addGap("first", source.GapMissed)
 		defer w.run(t, nil)()
 
-		for n := range 7 {
+		for n := range 6 {
 			w.addGap(source.Position(strconv.Itoa(n)), source.GapMissed)
-			advance(10 * time.Minute)
+			advance(9 * time.Minute)
+		}
+		if got := w.sweeps(); got != 0 {
+			t.Errorf("got %d sweeps within the hour, want none", got)
 		}
 
-		if w.sweeps() == 0 {
-			t.Error("got no sweep in 70 minutes, want one")
+		// The first sweep shows that the table is empty, so that of the later gaps need not wait.
+		advance(16 * time.Minute)
+		if got := w.sweeps(); got != 2 {
+			t.Errorf("got %d sweeps in 70 minutes, want two", got)
 		}
 	})
 }
