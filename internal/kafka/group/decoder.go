@@ -51,7 +51,7 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 			err = m.SetHeader("delay", h.Value)
 		case "delayed":
 			err = m.SetHeader("delayed", h.Value)
-		case "sweep", "routine":
+		case "sweep", "routine", "dropped":
 			err = m.SetHeader(d.intern(h.Name), h.Value)
 		case "xid":
 			err = m.SetHeader("xid", h.Value)
@@ -63,8 +63,6 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 			m.Table = d.internIfChanged(&d.table, h.Value)
 		case "installation":
 			m.Installation = d.internIfChanged(&d.installation, h.Value)
-		case "dropped":
-			m.Dropped = true
 		case "for":
 			m.For = d.intern(h.Value)
 		case "pos":
