@@ -334,6 +334,10 @@ func (c *churn) raftState() string {
 		}
 	}
 
+	for _, topic := range c.topics { // a claim lasts as long as its topic
+		deletions = append(deletions, state.ClaimsBucket().Put(topic, state.Claim{}))
+	}
+
 	for _, deletion := range deletions {
 		_, err := s.Apply(deletion)
 		c.must(err)
