@@ -109,13 +109,15 @@ func TestStore_SkipsTruncateOfAnotherInstallation(t *testing.T) {
 		other, _ := s.Kafka.OpenSink(s.T.Context(), &sim.Host{})
 		truncate := kafkasync.Message{
 			Topic: "items", Value: []byte(`{"id":null}`), Op: kafkasync.Truncated, Installation: "staging",
-			Pipeline: "shop", Table: "public.items", Seq: time.Now().Add(time.Second).UnixMicro(), Committed: time.Now(),
+			Pipeline: "shop", Table: "public.items", Seq: time.Now().Add(time.Hour).UnixMicro(), Committed: time.Now(),
 		}
 		if err := other.Publish(s.T.Context(), []kafkasync.Message{truncate}); err != nil {
 			s.T.Fatal(err)
 		}
 
-		s.ExpectUnchanged(documents, 10*time.Second)
+		for range 50 { // a repair would bring deleted documents back
+			s.ExpectUnchanged(documents, 100*time.Millisecond)
+		}
 	})
 }
 
