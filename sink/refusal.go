@@ -9,6 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
+// ErrMayNotCreate says that a topic is missing, and that the config file forbids creating it.
+var ErrMayNotCreate = errors.New("the topic may not be created")
+
 // RefusedError is in the chain of an error of Publish if a topic refuses certain messages, however
 // often they are sent. It describes those messages, because a broker does not name the record.
 type RefusedError struct {

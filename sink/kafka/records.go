@@ -3,11 +3,13 @@ package kafka
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/scan"
+	"github.com/kafkasync/kafkasync/sink"
 )
 
 // Records reads records from outside any consumer group, and appends single ones.
@@ -39,5 +41,9 @@ func (r *Records) Append(ctx context.Context, topic string, key, value []byte) e
 	}
 
 	record := kafkasync.Message{Topic: topic, Key: key, Value: value, Op: kafkasync.Refreshed, Committed: time.Now()}
-	return errors.Join(s.Publish(ctx, []kafkasync.Message{record}), s.Close())
+	err = s.Publish(ctx, []kafkasync.Message{record})
+	if isUnknownTopic(err) && !cfg.Topics.Create {
+		err = fmt.Errorf("%w: %w", sink.ErrMayNotCreate, err)
+	}
+	return errors.Join(err, s.Close())
 }

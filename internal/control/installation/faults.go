@@ -28,7 +28,7 @@ func nameTakenFault(name string, owner Owner) *kafkasync.Fault {
 func ownerUnknownFault(name string, err error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the topic %s, which says who owns the name %s, cannot be read", OwnerTopic(name), name),
+		What:  fmt.Sprintf("the topic %s, which says who owns the name %s, cannot be read or written", OwnerTopic(name), name),
 		Err:   err,
 	}
 }

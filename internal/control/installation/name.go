@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/sink"
 )
 
 const (
@@ -207,12 +208,11 @@ func (n *Name) look(ctx context.Context) error {
 	// The owner restores a record that is gone. An installation that waits must not be faster.
 	isFree := func() bool { return n.topic.current() == Owner{} && !n.IsTaken() }
 	err = n.takeIf(ctx, isFree)
-	isRefused := errors.Is(err, errNotWritten) || rdkafka.IsConclusive(err)
 
 	switch owner := n.topic.current(); {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case err != nil && isRefused && !n.IsTaken():
+	case err != nil && isRefusal(err) && !n.IsTaken():
 		n.setStanding(ctx, standing{mayWork: true, refusal: err})
 	case err != nil:
 		return ownerUnknownFault(n.cfg.Name, err)
@@ -224,7 +224,12 @@ func (n *Name) look(ctx context.Context) error {
 	return nil
 }
 
-var errNotWritten = errors.New("the owner could not be written")
+// isRefusal reports whether Kafka denies the owner topic for good. After any other error, such as a
+// timeout or an expired token, the next attempt may reveal another owner.
+func isRefusal(err error) bool {
+	isDenied := rdkafka.IsConclusive(err) && !rdkafka.IsAuthFailure(err)
+	return isDenied || errors.Is(err, sink.ErrMayNotCreate)
+}
 
 // takeIf reads the owner topic, and makes this installation the owner if mayTake allows that.
 func (n *Name) takeIf(ctx context.Context, mayTake func() bool) error {
@@ -244,7 +249,7 @@ func (n *Name) takeIf(ctx context.Context, mayTake func() bool) error {
 		err := n.topic.propose(appending, n.cfg.Kafka, id, n.cfg.Host)
 		cancel()
 		if err != nil {
-			return fmt.Errorf("%w: %w", errNotWritten, err)
+			return fmt.Errorf("writing the owner: %w", err)
 		}
 	}
 }

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/installation"
 	"github.com/kafkasync/kafkasync/internal/control/installation/installationtest"
@@ -121,6 +123,27 @@ func TestName_WorkContinuesWithNoteIfKafkaRefusesTopic(t *testing.T) {
 		if got := name.Notes(); len(got) != 1 || !strings.Contains(got[0], "shop.store.owner") {
 			t.Errorf("%s: got the notes %q, want one about the topic", refused, got)
 		}
+	}
+}
+
+func TestName_WaitsAfterErrorThatMayPass(t *testing.T) {
+	for name, failures := range map[string]installationtest.Failures{
+		"the write times out":   {Append: context.DeadlineExceeded},
+		"the brokers go away":   {Append: errUnreachable},
+		"the token has expired": {Partitions: ck.NewError(ck.ErrSaslAuthenticationFailed, "expired", false)},
+		"the new topic is late": {Append: ck.NewError(ck.ErrUnknownTopicOrPart, "unknown", false)},
+	} {
+		kafka := newKafka()
+		kafka.Fail(failures)
+		staging := newState("staging").newName(kafka)
+
+		if err := staging.Require(t.Context()); kafkasync.ClassOf(err) != kafkasync.Wait || staging.MayWork() {
+			t.Errorf("%s: got %v, and may work: %t; want a wait", name, err, staging.MayWork())
+		}
+
+		kafka.Fail(installationtest.Failures{})
+		requireName(t, newState("production").newName(kafka))
+		checkTakenBy(t, staging.Require(t.Context()), "production")
 	}
 }
 
