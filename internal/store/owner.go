@@ -48,8 +48,8 @@ func (gen *generation) generationsOfOtherStores(ctx context.Context, answer *rec
 	}
 
 	claims, err := s.cfg.Target.Owners.ListOwners(ctx)
-	if err == nil && len(claims) == 0 && gen.mayFindKeysOfOtherProgram(answer) {
-		claims, err = gen.target.FindKeysOfOtherProgram(ctx, gen.loader)
+	if err == nil && len(claims) == 0 {
+		claims, err = gen.findKeysOfOtherProgram(ctx, answer)
 	}
 
 	// Keep only the generations that conflict with this store. Once the target has a live
@@ -67,11 +67,40 @@ func (gen *generation) generationsOfOtherStores(ctx context.Context, answer *rec
 	}), err
 }
 
-// mayFindKeysOfOtherProgram is false if keys without metadata have another explanation. After a data
-// loss they are the store's own, because Redis can evict the metadata first. An ephemeral run has
-// a target that is meant for tests, and could not ask for an approval.
-func (gen *generation) mayFindKeysOfOtherProgram(answer *record.Answer) bool {
-	return !answer.Ephemeral && answer.StateOf(gen.name).WhyKind != record.ReindexAfterWipe
+// findKeysOfOtherProgram returns a claim for keys without metadata, unless they are the store's own.
+// An ephemeral run has a target that is meant for tests, and could not ask for an approval.
+func (gen *generation) findKeysOfOtherProgram(ctx context.Context, answer *record.Answer) ([]target.Ownership, error) {
+	keyspace, isShared := gen.target.Reader.(target.SharedKeyspace)
+	if !isShared || answer.Ephemeral {
+		return nil, nil
+	}
+
+	claims, err := gen.target.FindKeysOfOtherProgram(ctx, gen.loader)
+	if len(claims) == 0 || answer.StateOf(gen.name).WhyKind != record.ReindexAfterWipe {
+		return claims, err
+	}
+
+	// The metadata is missing both after Redis has evicted it, and on another server.
+	if areOurs, err := gen.hasCurrentDocumentIn(ctx, keyspace); err != nil || areOurs {
+		return nil, err
+	}
+	return claims, nil
+}
+
+// hasCurrentDocumentIn reports whether the key of one of the first rows holds that row's document.
+func (gen *generation) hasCurrentDocumentIn(ctx context.Context, keyspace target.SharedKeyspace) (found bool, _ error) {
+	ids, _, err := gen.loader.Keys(ctx, "", target.FirstRows)
+	if err != nil {
+		return false, err
+	}
+
+	err = gen.loader.Load(ctx, target.NewDocuments(ids, 0), func(docs []target.Document, _ map[string]error) (err error) {
+		if !found {
+			found, err = keyspace.HoldsAny(ctx, docs)
+		}
+		return err
+	})
+	return found, err
 }
 
 // checkTakeoverAllowed returns an error unless the store may replace all the given generations,

@@ -1,11 +1,13 @@
 package store
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"slices"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/dev/memtest"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -144,7 +146,12 @@ func TestReindex_LeavesIndexOfAnotherOwnerAlone(t *testing.T) {
 // sharedKeyspace has no metadata, and perhaps the keys of an application.
 type sharedKeyspace struct {
 	target.Reader
-	taken bool
+	taken  bool
+	bodies map[string][]byte
+}
+
+func (k *sharedKeyspace) HoldsAny(_ context.Context, docs []target.Document) (bool, error) {
+	return slices.ContainsFunc(docs, func(d target.Document) bool { return bytes.Equal(k.bodies[d.ID], d.Body) }), nil
 }
 
 func (k *sharedKeyspace) HasUnversionedKeys(_ context.Context, ids []string) (bool, error) {
@@ -152,6 +159,13 @@ func (k *sharedKeyspace) HasUnversionedKeys(_ context.Context, ids []string) (bo
 }
 
 func TestCreateIndex_WaitsWhileOtherProgramHasKeysOfRows(t *testing.T) {
+	world := newFixture(t, 3)
+	loseMetadata := func(_ *sharedKeyspace, a *record.Answer) { a.Record.Next.WhyKind = record.ReindexAfterWipe }
+	keepDocument := func(k *sharedKeyspace, a *record.Answer) {
+		loseMetadata(k, a)
+		k.bodies = map[string][]byte{memtest.Key(1): memtest.Body(world.Rows[memtest.Key(1)])}
+	}
+
 	for name, c := range map[string]struct {
 		then  func(*sharedKeyspace, *record.Answer)
 		waits bool
@@ -161,12 +175,13 @@ func TestCreateIndex_WaitsWhileOtherProgramHasKeysOfRows(t *testing.T) {
 		"adopted":              {func(_ *sharedKeyspace, a *record.Answer) { a.TakeOver = true }, false},
 		"the keys are deleted": {func(k *sharedKeyspace, _ *record.Answer) { k.taken = false }, false},
 		"an ephemeral run":     {func(_ *sharedKeyspace, a *record.Answer) { a.Ephemeral = true }, false},
-		"after an eviction":    {func(_ *sharedKeyspace, a *record.Answer) { a.Record.Next.WhyKind = record.ReindexAfterWipe }, false},
+		"after an eviction":    {keepDocument, false},
+		"on another server":    {loseMetadata, true},
 	} {
 		gen, dest, answer := plannedGeneration()
 		keyspace := &sharedKeyspace{taken: true}
 		gen.target.Reader = keyspace
-		gen.loader = newFixture(t, 3).generation.loader
+		gen.loader = world.generation.loader
 
 		fill := &filler{gen: gen}
 		if err := fill.createIfTargetIsOurs(t.Context(), answer); !isForeign(err) || len(dest.did) > 0 {

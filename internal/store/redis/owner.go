@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"strings"
@@ -88,4 +89,18 @@ func (k *keyspace) HasUnversionedKeys(ctx context.Context, ids []string) (bool, 
 		return false, k.wrapWithRemedy("looking for the keys of other programs in", err)
 	}
 	return keys.Val() > 0 && versions.Val() == 0, nil
+}
+
+// HoldsAny implements target.SharedKeyspace.
+func (k *keyspace) HoldsAny(ctx context.Context, docs []target.Document) (found bool, _ error) {
+	wanted := make(map[string][]byte, len(docs))
+	for _, d := range docs {
+		wanted[d.ID] = d.Body
+	}
+
+	err := k.readValuesAndScores(ctx, target.IDs(docs), func(id string, value []byte, _ any) {
+		held, _ := decodeValue(value)
+		found = found || len(value) > 0 && bytes.Equal(held.Body, wanted[id])
+	})
+	return found, err
 }

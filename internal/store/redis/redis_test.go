@@ -474,3 +474,23 @@ func TestFindKeysOfOtherProgram_LooksOnlyForKeysOfRows(t *testing.T) {
 	must(t, write(t, dest, doc(memtest.Key(2), 2)))
 	requireTaken("after a store has written that key", false)
 }
+
+func TestHoldsAny_NeedsExactlyTheBodyOfADocument(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	server := devtest.Redis(t)
+	client := clientOf(t, server)
+	prefix := devtest.Topic(t) + ":"
+	keyspace := open(t, redis.Config{URL: server.URL(), Prefix: prefix}).Reader.(target.SharedKeyspace)
+
+	docs := []target.Document{doc("1", 2), doc("2", 2), doc("3", 2), {ID: "deleted"}, {ID: "empty"}}
+	must(t, client.MSet(t.Context(), prefix+"1", `{"reserved":1}`, prefix+"empty", "").Err())
+	must(t, client.HSet(t.Context(), prefix+"2", "reserved", 1).Err())
+	if found, err := keyspace.HoldsAny(t.Context(), docs); err != nil || found {
+		t.Errorf("with another program's values: got %t and %v, want false", found, err)
+	}
+
+	must(t, client.Set(t.Context(), prefix+"3", docs[2].Body, 0).Err())
+	if found, err := keyspace.HoldsAny(t.Context(), docs); err != nil || !found {
+		t.Errorf("with one document: got %t and %v, want true", found, err)
+	}
+}

@@ -50,6 +50,8 @@ type SharedKeyspace interface {
 	// HasUnversionedKeys reports whether one of the IDs has a key, although no store keeps versions
 	// in the target.
 	HasUnversionedKeys(ctx context.Context, ids []string) (bool, error)
+	// HoldsAny reports whether the key of one of the documents holds exactly its body.
+	HoldsAny(ctx context.Context, docs []Document) (bool, error)
 }
 
 // KeyLister lists the IDs of a store's rows: see source.Documents.
@@ -57,8 +59,8 @@ type KeyLister interface {
 	Keys(ctx context.Context, cursor string, limit int) (keys []string, next string, err error)
 }
 
-// firstRows is how many of a table's rows are looked for in a SharedKeyspace.
-const firstRows = 1000
+// FirstRows is how many of a table's rows are looked for in a SharedKeyspace.
+const FirstRows = 1000
 
 // FindKeysOfOtherProgram returns a claim if the target is a SharedKeyspace in which the initial load
 // would overwrite keys. It is for a target in which OwnerRegistry.ListOwners finds no generation.
@@ -68,7 +70,7 @@ func (t *Target) FindKeysOfOtherProgram(ctx context.Context, table KeyLister) ([
 		return nil, nil
 	}
 
-	ids, _, err := table.Keys(ctx, "", firstRows)
+	ids, _, err := table.Keys(ctx, "", FirstRows)
 	if err != nil || len(ids) == 0 {
 		return nil, err
 	}
