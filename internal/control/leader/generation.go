@@ -183,13 +183,13 @@ func (c *storeCoordinator) checkBackfillCompletion(ctx context.Context, gen *rec
 }
 
 // maySweepStaleDocuments reports whether the documents that a backfill did not resend may be
-// deleted. rows is the number of rows sent. If that is less than half of the previous backfill's
-// count, an operator must confirm the deletes.
+// deleted. rows is the number of rows sent. If that is less than half of expectedRows, an operator
+// must confirm the deletes.
 //
 // For an in-place reindex, rows is compared with the target's current document count instead, if
 // that is lower. It is lower after a TRUNCATE that the store has already applied.
 func (c *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows int64) (bool, error) {
-	had := c.known.Rows
+	had := c.expectedRows(gen)
 	hold := record.HoldSweep
 	p, runs := c.report.Generations[gen.Name]
 	counted := runs && p.Documents >= 0
@@ -208,6 +208,20 @@ func (c *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows i
 	}
 	return false, record.NewDeleteGuardError(condition.HeldSweep, c.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
 		gen.Definition.Table, human.WithCommas(had), human.WithCommas(rows)))
+}
+
+// expectedRows returns the rows of the store's previous backfill, or the table's row count if logged
+// deletes have brought that lower. The pipeline's own guard protects a table that has grown.
+func (c *storeCoordinator) expectedRows(gen *record.Generation) int64 {
+	out := c.pipeline.Outlet.Load()
+	if out == nil || gen.QueryReadsChildTables() { // the count omits their rows
+		return c.known.Rows
+	}
+
+	if count := out.RowCount(gen.Definition.Table); count.Measured {
+		return min(c.known.Rows, count.Rows)
+	}
+	return c.known.Rows
 }
 
 // isInitialSnapshotPending reports whether the pipeline's initial snapshot of a table is still

@@ -161,8 +161,8 @@ func (c *storeCoordinator) reconcileWriteOnlyTarget(ctx context.Context) error {
 
 	event.Progress = &record.PassProgress{Checked: b.Rows, Written: b.Rows}
 	event.Ended = true
-	if !c.cfg.Ephemeral && record.HoldDeletes.Withholds(c.known.Rows, b.Rows) {
-		event.Progress.Held = c.known.Rows - b.Rows
+	if had := c.expectedRows(gen); !c.cfg.Ephemeral && record.HoldDeletes.Withholds(had, b.Rows) {
+		event.Progress.Held = had - b.Rows
 	}
 	return c.updateGenerationState(ctx, gen.Name, func(stored *record.Record, gen *record.Generation) {
 		gen.Passes.Apply(event, now)

@@ -1,11 +1,14 @@
 package leader
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -45,7 +48,8 @@ func TestSweep_NeedsApprovalIfMostRowsAreGone(t *testing.T) {
 		"half of the rows":                {500, true, false},
 	} {
 		known := &record.Record{Rows: 1000, Live: &record.Generation{Name: "1", Resending: true}}
-		coordinator := &storeCoordinator{Leader: &Leader{cfg: &config.Config{}}, known: known, report: &record.Report{}}
+		stopped := &supervisor.Pipeline{Outlet: &atomic.Pointer[pipeline.BackfillPublisher]{}}
+		coordinator := &storeCoordinator{Leader: &Leader{cfg: &config.Config{}}, known: known, report: &record.Report{}, pipeline: stopped}
 
 		sweeps, err := coordinator.maySweepStaleDocuments(known.Live, tt.rows)
 		if sweeps != tt.sweeps || (err != nil) != tt.asks {

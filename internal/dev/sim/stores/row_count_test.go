@@ -31,3 +31,19 @@ func TestDeleteGuard_KnowsGrownTableAfterLeaderCrash(t *testing.T) {
 		s.ExpectUnchanged(before, 10*time.Second)
 	})
 }
+
+func TestDeleteGuard_OfReceiverForgetsLoggedDeletes(t *testing.T) {
+	sim.RunStore(t, sim.StoreSetup{Kind: sim.Receiver, Query: sim.ItemsAndLine, OneNode: true}, func(s *sim.StoreCluster) {
+		s.DB.Commit(sim.Steps(sourcetest.Delete, 21, sim.StoreRows, ""))
+		s.AwaitFollowing(time.Minute, sim.ItemsAndLine)
+
+		s.DB.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.OrderLineRow(1, 2, "starts a pass")}})
+		s.AwaitStore(time.Minute, "a pass over the remaining rows", func(one api.Store) bool {
+			return one.Reconciliation != nil && one.Reconciliation.Checked == 20
+		})
+
+		if got := s.Status().Stores[0].Reconciliation.HeldDeletes; got != 0 {
+			t.Errorf("got %d withheld deletes, want none", got)
+		}
+	})
+}
