@@ -222,7 +222,8 @@ func (mis *misconfiguration) run(m *misconfigFixture, s *sandbox) {
 
 	n.awaitState(t, "waiting", mis.nodeError...)
 	eventually(t, time.Minute, func() string { return s.restartsProblem(t, 3) })
-	lines := linesWith(n.Log(), mis.nodeError[0])
+	isOfOwnerTopic := func(line string) bool { return strings.Contains(line, ".store.owner") } // which can be missing too
+	lines := slices.DeleteFunc(linesWith(n.Log(), mis.nodeError[0]), isOfOwnerTopic)
 	if len(lines) != 1 || missingText("the log line", lines[0], "level=WARN") != "" {
 		t.Errorf("after three runs that failed alike: got %d log lines with the error, want one warning:\n%s",
 			len(lines), strings.Join(lines, "\n"))
