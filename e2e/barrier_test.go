@@ -49,6 +49,31 @@ func TestBarrierAt_BlocksUntilConsumerHasHandledGivenLSNOrGTID(t *testing.T) {
 	})
 }
 
+func TestAwait_PassesPreparedXATransaction(t *testing.T) {
+	tier.Set(t, tier.MySQL)
+	t.Parallel()
+
+	server := devtest.MariaDB(t)
+	database := devtest.DatabaseOnMySQL(t, server)
+	executeMySQL(t, server, database, "CREATE TABLE items (id int PRIMARY KEY)")
+
+	rule := fmt.Sprintf("- {match: %s.items, topic: %s, delay: 0}", database, devtest.Topic(t))
+	sandbox := newSandbox(t, raceBuild, kafkaSection(devtest.Kafka(t).Brokers(), partitions), mysqlPipeline(server, rule))
+	sandbox.start(t).awaitState(t, "streaming")
+
+	executeMySQL(t, server, database, fmt.Sprintf("XA START '%s'; INSERT INTO items VALUES (1); XA END '%[1]s'; XA PREPARE '%[1]s'", database))
+	defer executeMySQL(t, server, database, fmt.Sprintf("XA ROLLBACK '%s'", database))
+	executeMySQL(t, server, database, "INSERT INTO items VALUES (2)")
+
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+
+	from := consumer.Publisher{Nodes: []string{sandbox.http}, Pipeline: "shop"}
+	if err := from.Await(ctx, queryMySQL(t, server, "SELECT @@GLOBAL.gtid_binlog_pos")[0][0]); err != nil {
+		t.Errorf("got %v, want the position to pass the prepared transaction", err)
+	}
+}
+
 // onMySQLAndMariaDB runs a test on both servers.
 func onMySQLAndMariaDB(t *testing.T, test func(t *testing.T, server *devstack.MySQL)) {
 	t.Helper()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/hex"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -13,6 +14,15 @@ import (
 // Position is an opaque token for a point in the WAL or binlog at which reading can resume. Equal
 // positions are equal strings; the zero Position means that there is none yet.
 type Position string
+
+// RereadSeparator precedes the part of a checkpoint that says what a resumed stream must read again.
+const RereadSeparator = "+xa="
+
+// Published returns how far changes are published. Users and their programs see only that part.
+func (p Position) Published() Position {
+	published, _, _ := strings.Cut(string(p), RereadSeparator)
+	return Position(published)
+}
 
 // Table is a captured table as the WAL or binlog describes it between two schema changes. It is
 // immutable; a schema change creates a new Table.

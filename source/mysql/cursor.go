@@ -29,7 +29,8 @@ type cursor struct {
 	offsetOverflowed bool   // the file exceeds 4 GiB, so event offsets have overflowed
 
 	tx       transaction
-	prepared preparedXA // XA transactions awaiting commit or rollback
+	prepared preparedXA       // XA transactions awaiting commit or rollback
+	reread   *binlog.Position // the dump's place while that is before at, or nil
 
 	commitTimes binlog.CommitTimes // which the monitor keeps current
 	replicaLag  server.LagMeter    // likewise
@@ -43,6 +44,7 @@ type cursor struct {
 // pass moves the cursor past an event that has been processed.
 func (cur *cursor) pass(e *events.Event) {
 	cur.advanceFileOffset(e)
+	cur.endRereadAtCheckpoint()
 
 	if cur.advanced {
 		cur.advanced = false
@@ -91,7 +93,7 @@ func (cur *cursor) handleRotate(e *events.Event) error {
 // position is a file and offset. It does so even if the new file is still empty, because the server
 // may purge the previous file.
 func (cur *cursor) advanceToNextFile() {
-	if cur.at.Kind == binlog.KindFile && cur.at.File.File != cur.file && !cur.tx.open && cur.prepared.empty() {
+	if cur.at.Kind == binlog.KindFile && cur.at.File.File != cur.file && cur.isBetweenNewTransactions() {
 		cur.at.File.File = cur.file
 		cur.at.File.Offset = binlog.FirstOffset
 		cur.moved = true
@@ -102,11 +104,14 @@ func (cur *cursor) advanceToNextFile() {
 // position is a file and offset at the start of that file. An idle MySQL server reports the offset
 // after the header events as the end of its binlog.
 func (cur *cursor) advancePastFileHeader(e *events.Event) {
-	if cur.at.Kind == binlog.KindFile && cur.at.File.File == cur.file && cur.at.File.Offset == binlog.FirstOffset && !cur.tx.open && cur.prepared.empty() && e.Header.LogPos > binlog.FirstOffset {
+	isAtStart := cur.at.Kind == binlog.KindFile && cur.at.File.File == cur.file && cur.at.File.Offset == binlog.FirstOffset
+	if isAtStart && cur.isBetweenNewTransactions() && e.Header.LogPos > binlog.FirstOffset {
 		cur.at.File.Offset = e.Header.LogPos
 		cur.moved = true
 	}
 }
+
+func (cur *cursor) isBetweenNewTransactions() bool { return !cur.tx.open && cur.reread == nil }
 
 // handleGTIDList reads the GTID list at the start of each MariaDB binlog file. If a GTID domain was
 // in the previous file's list but is missing now, the domain was deleted on the server. The stream
@@ -139,6 +144,15 @@ func (cur *cursor) handleGTIDList(e *events.Event) error {
 // advancePosition moves the position to the end of e, which ends a transaction or, on MariaDB, the
 // first phase of an XA transaction.
 func (cur *cursor) advancePosition(e *events.Event) error {
+	isRepeat := cur.isRepeat()
+	if cur.reread != nil && cur.at.Kind == binlog.KindMariaDB {
+		cur.reread.Maria.Add(cur.tx.maria)
+	}
+	if isRepeat {
+		cur.tx = transaction{}
+		return nil
+	}
+
 	switch cur.at.Kind {
 	case binlog.KindMySQL:
 		if cur.tx.id.Number == 0 {
@@ -169,14 +183,14 @@ func (cur *cursor) advancePosition(e *events.Event) error {
 }
 
 // takeNextCheckpoint returns the end of the last complete transaction. It returns false if that
-// position was already returned, or if a prepared XA transaction blocks the checkpoint.
+// position was already returned, or if the prepared XA transactions are not all known yet.
 func (cur *cursor) takeNextCheckpoint() (binlog.TransactionEnd, bool) {
-	if !cur.moved || cur.preparedXABlocksCheckpoint() {
+	if !cur.moved || cur.reread != nil {
 		return binlog.TransactionEnd{}, false
 	}
 
 	cur.moved = false
-	cur.ended.At = cur.at
+	cur.ended.At = cur.at.WithReread(cur.oldestPreparedStart())
 
 	// Remove deleted MariaDB GTID domains from the returned position only. cur.at keeps them,
 	// because it is compared with earlier binlog positions.
@@ -185,13 +199,6 @@ func (cur *cursor) takeNextCheckpoint() (binlog.TransactionEnd, bool) {
 	}
 
 	return cur.ended, true
-}
-
-// preparedXABlocksCheckpoint reports whether prepared XA transactions keep the checkpoint from
-// advancing. They do unless the position is a MySQL GTID set. A GTID set can leave out a prepared
-// transaction, which is then read again after a restart.
-func (cur *cursor) preparedXABlocksCheckpoint() bool {
-	return cur.at.Kind != binlog.KindMySQL && !cur.prepared.empty()
 }
 
 // isCurrentEventBefore reports whether the current event precedes e in the same binlog.

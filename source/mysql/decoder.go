@@ -188,8 +188,11 @@ func (dec *decoder) processOrBufferEvent(e *events.Event, do func() error) error
 		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
 
-	if dec.tx.xid != "" {
+	switch {
+	case dec.tx.xid != "":
 		return dec.bufferXAEventIfTableIsCaptured(e)
+	case dec.cursor.isRepeat():
+		return nil
 	}
 
 	return do()

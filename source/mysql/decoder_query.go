@@ -76,7 +76,16 @@ func (dec *decoder) handleQueryEvent(ctx context.Context, b *source.Batch, e *ev
 	default:
 	}
 
-	return dec.handleChangingStatement(ctx, b, e, s, vars, sql)
+	if !dec.cursor.isRepeat() {
+		if err := dec.handleChangingStatement(ctx, b, e, s, vars, sql); err != nil {
+			return err
+		}
+	}
+
+	if dec.tx.untilCommit {
+		return nil
+	}
+	return dec.endTransaction(e)
 }
 
 // handleChangingStatement handles DDL, or DML that was logged as a statement.
@@ -96,12 +105,9 @@ func (dec *decoder) handleChangingStatement(ctx context.Context, b *source.Batch
 	if err := dec.statements.applyDDL(ctx, b, s, mayUseTemporaryTable(e)); err != nil {
 		return err
 	}
-	dec.cascades.observeDDL(ctx, s, dec.statements.normalizeName)
 
-	if dec.tx.untilCommit {
-		return nil
-	}
-	return dec.endTransaction(e)
+	dec.cascades.observeDDL(ctx, s, dec.statements.normalizeName)
+	return nil
 }
 
 // handleLoadData handles a LOAD DATA that was logged as a statement.
@@ -122,7 +128,7 @@ func (dec *decoder) handleLoadData(ctx context.Context, b *source.Batch, e *even
 
 	vars := parseStatusVars(rest[:variables], dec.tables.mariaDB)
 	sql := vars.statementToUTF8(rest[variables+schema+1:])
-	if s := ddl.Parse(sql, string(rest[variables:variables+schema]), vars.dialect); s.Edit != nil {
+	if s := ddl.Parse(sql, string(rest[variables:variables+schema]), vars.dialect); s.Edit != nil && !dec.cursor.isRepeat() {
 		return dec.statements.handleStatementBasedDML(ctx, b, e, s.Edit, vars, sql)
 	}
 

@@ -191,7 +191,7 @@ func TestXA_WarnsOnceIfTransactionStaysPreparedTooLong(t *testing.T) {
 		dec.cursor.log = slog.New(slog.NewTextHandler(&logs, nil))
 
 		for _, xid := range []string{"'first'", "'second'"} {
-			if err := dec.prepared.begin(xid); err != nil {
+			if err := dec.cursor.beginXA(xid); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(preparedXAWarnAfter / 2) //nolint:forbidigo // the bubble's time

@@ -138,7 +138,7 @@ func (cur *cursor) beginMariaDBTransaction(e *events.Event) error {
 		if cur.tx.xid, err = parseMariaDBXID(e.Body(), g.Flags); err != nil {
 			return err
 		}
-		return cur.prepared.begin(cur.tx.xid)
+		return cur.beginXA(cur.tx.xid)
 	}
 
 	return nil

@@ -10,7 +10,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
 // The binlog has the rows of an XA transaction at XA PREPARE, but other sessions see them only
@@ -26,8 +25,7 @@ func TestXA_PublishedAtCommit(t *testing.T) {
 		other := &database{server: server, name: db.name}
 		other.connect(t)
 		other.run(t, "INSERT INTO t VALUES (3)")
-		// On MariaDB, the position does not move past the row while a transaction is prepared.
-		for moved := false; len(p.lines) == 0 || !moved && server.Flavour() != mysql.MariaDB; {
+		for moved := false; len(p.lines) == 0 || !moved; {
 			var err error
 			if moved, err = p.next(t); err != nil {
 				t.Fatal(err)
@@ -44,11 +42,7 @@ func TestXA_PublishedAtCommit(t *testing.T) {
 		}
 
 		again := db.resumeStream(t, columns{"t": nil}, behind, p.memory)
-		want := []string{"t c id=1", "t c id=2", "t c id=4"}
-		if server.Flavour() == "mariadb" { // the stream begins before the prepared transaction
-			want = append([]string{"t c id=3"}, want...)
-		}
-		again.wantLines(t, want...)
+		again.wantLines(t, "t c id=1", "t c id=2", "t c id=4")
 
 		db.run(t, "XA START "+id(2), "INSERT INTO t VALUES (5)", "XA END "+id(2), "XA PREPARE "+id(2), "XA ROLLBACK "+id(2),
 			"XA START "+id(3), "INSERT INTO t VALUES (6)", "XA END "+id(3),

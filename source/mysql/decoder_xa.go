@@ -25,13 +25,14 @@ const maxPreparedXABytes = 16 << 20
 // preparedXA buffers the XA transactions that await commit or rollback. The binlog has their rows
 // at XA PREPARE, but the rows are published at XA COMMIT, which may be much later.
 type preparedXA struct {
-	byXID  map[string]*xaBranch
-	bytes  int
-	since  time.Time // when byXID last became non-empty
-	warned bool
+	byXID map[string]*xaBranch
+	bytes int
+	begun uint64 // how many transactions have begun
 }
 
 type xaBranch struct {
+	number     uint64           // its place among those that have begun
+	start      *binlog.Position // see binlog.Position.Reread
 	ids        []gtid.ID
 	events     []events.Event
 	uncaptured map[uint64]bool // ids of the tables that no rule captures
@@ -43,7 +44,9 @@ type xaBranch struct {
 
 func (p *preparedXA) empty() bool { return len(p.byXID) == 0 }
 
-func (p *preparedXA) begin(xid string) error {
+// beginXA starts to buffer the open transaction.
+func (cur *cursor) beginXA(xid string) error {
+	p := &cur.prepared
 	if p.byXID == nil {
 		p.byXID = map[string]*xaBranch{}
 	}
@@ -51,12 +54,13 @@ func (p *preparedXA) begin(xid string) error {
 		return fmt.Errorf("decoding the binlog: the XA transaction %s begins again while it is still prepared", xid)
 	}
 
-	if p.empty() {
-		p.since = time.Now()
-		p.warned = false
+	p.begun++
+	branch := &xaBranch{number: p.begun, uncaptured: map[uint64]bool{}, tables: map[string]bool{}, since: time.Now()}
+	if cur.at.Kind != binlog.KindMySQL {
+		branch.start = new(cur.dumpPosition())
 	}
 
-	p.byXID[xid] = &xaBranch{uncaptured: map[uint64]bool{}, tables: map[string]bool{}, since: time.Now()}
+	p.byXID[xid] = branch
 	return nil
 }
 
@@ -143,26 +147,10 @@ func (p *preparedXA) freeBufferedEvents(b *xaBranch) {
 // preparedXAWarnAfter is how long an XA transaction may stay prepared before a warning is logged.
 const preparedXAWarnAfter = time.Minute
 
-// warnIfXABlocksCheckpoint warns once when a prepared XA transaction has blocked the checkpoint for
-// preparedXAWarnAfter. A restart would reread the whole binlog after that checkpoint.
-func (cur *cursor) warnIfXABlocksCheckpoint(ctx context.Context) {
-	if !cur.preparedXABlocksCheckpoint() || cur.prepared.warned || time.Since(cur.prepared.since) < preparedXAWarnAfter {
-		return
-	}
-
-	cur.prepared.warned = true
-	cur.log.WarnContext(ctx, "the checkpoint does not advance past a prepared XA transaction until the transaction is committed or rolled back",
-		"xids", strings.Join(slices.Sorted(maps.Keys(cur.prepared.byXID)), " "))
-}
-
-// warnIfXAStaysPrepared warns once about each MySQL XA transaction that has stayed prepared for
+// warnIfXAStaysPrepared warns once about each XA transaction that has stayed prepared for
 // preparedXAWarnAfter, because its application may have died. The checkpoint still advances, but a
 // restart rereads the transaction, so the server must keep its binlog file.
 func (cur *cursor) warnIfXAStaysPrepared(ctx context.Context) {
-	if cur.at.Kind != binlog.KindMySQL {
-		return
-	}
-
 	var xids []string
 	for xid, b := range cur.prepared.byXID {
 		if !b.warned && time.Since(b.since) >= preparedXAWarnAfter {
@@ -174,7 +162,7 @@ func (cur *cursor) warnIfXAStaysPrepared(ctx context.Context) {
 	if len(xids) > 0 {
 		slices.Sort(xids)
 		cur.log.WarnContext(ctx, "an XA transaction is still prepared. End it with XA COMMIT or XA ROLLBACK: "+
-			"if the server purges the binlog file that contains the transaction, the pipeline cannot resume after a restart",
+			"a restart reads the binlog again from that transaction on, and resends the tables if the server has purged it",
 			"xids", strings.Join(xids, " "))
 	}
 }
@@ -192,7 +180,7 @@ func (dec *decoder) handleXAStatement(ctx context.Context, b *source.Batch, e *e
 			return nil
 		}
 		dec.tx.xid = xid
-		return dec.prepared.begin(xid)
+		return dec.cursor.beginXA(xid)
 
 	case "END":
 		return nil
@@ -250,6 +238,8 @@ func (dec *decoder) handleCommit(ctx context.Context, b *source.Batch, e *events
 
 // finishPreparedXA commits or rolls back an XA transaction whose events are buffered.
 func (dec *decoder) finishPreparedXA(ctx context.Context, b *source.Batch, e *events.Event, xid string, commits bool) error {
+	commits = commits && !dec.cursor.isRepeat() // or else an earlier stream has published the rows
+
 	branch, known := dec.prepared.byXID[xid]
 	if !known {
 		if commits {

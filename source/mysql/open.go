@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -53,16 +54,21 @@ func (s *Source) open(ctx context.Context, checkpoint binlog.Position, memory so
 	if err != nil {
 		return nil, err
 	}
-	d, err := s.dumps.Start(ctx, c, after)
+	reread, err := s.findRereadStart(ctx, from, checkpoint)
+	if err != nil {
+		return nil, err
+	}
+	d, err := s.dumps.Start(ctx, c, *cmp.Or(reread, &after))
 	if err != nil {
 		return nil, err
 	}
 
 	st := s.newStream(from, d, memory, listed, stored)
+	st.cursor.reread = reread
 
 	// The start position can differ from the stored checkpoint after a failover, or if the server
 	// executed transactions without logging them. Report it as new, so that the pipeline stores it.
-	st.cursor.moved = from.At.Encode() != checkpoint.Encode()
+	st.cursor.moved = from.At.WithReread(reread).Encode() != checkpoint.Encode()
 
 	err = st.syncStoredTables(ctx, listed)
 	if err == nil {

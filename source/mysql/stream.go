@@ -67,7 +67,7 @@ var _ interface {
 func (s *Source) newStream(from *resume.Start, d *dump.Dump, memory source.PipelineState, listed *capture.Listing, stored *definition.Set) *stream {
 	pinned := s.dialer.Pin(from.Session)
 	client := &catalog.Client{Server: pinned}
-	cur := &cursor{at: from.At.Clone(), log: s.log}
+	cur := &cursor{at: from.At.WithReread(nil).Clone(), log: s.log}
 	coverage := s.captured.NewTracker(memory, client, &cur.at, listed)
 	definitions := history.New(stored, history.Options{
 		MariaDB: s.dialer.MariaDB, Selector: s.selector, Catalog: client, Cursor: cur, Gaps: coverage, Log: s.log,
@@ -212,7 +212,6 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 
 	s.monitor.setStreamPosition(s.cursor.file, s.cursor.offset, s.cursor.at)
 	s.addUnloggedGTIDsToPosition(ctx)
-	s.cursor.warnIfXABlocksCheckpoint(ctx)
 	s.cursor.warnIfXAStaysPrepared(ctx)
 
 	if err := s.syncWithServerTableList(ctx); err != nil {
@@ -225,13 +224,12 @@ func (s *stream) addQueuedEventsToBatch(ctx context.Context, b *source.Batch) er
 	if e, ok := s.takeCheckpoint(); ok {
 		b.Pos = e.At.Encode()
 		s.saveOrigin(e)
-		return s.coverage.UpdateTablesIfCaughtUp(ctx, e.At)
+		return s.coverage.UpdateTablesIfCaughtUp(ctx, e.At.WithReread(nil))
 	}
 
 	if !s.cursor.tx.open {
-		// The checkpoint is held back, for example by a prepared XA transaction or by a transaction
-		// that no replica has acknowledged. The Tracker must still learn how far the
-		// stream has read.
+		// The checkpoint is held back, for example by a transaction that no replica has
+		// acknowledged. The Tracker must still learn how far the stream has read.
 		if err := s.coverage.UpdateTablesIfCaughtUp(ctx, s.cursor.at); err != nil {
 			return err
 		}

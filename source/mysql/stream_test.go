@@ -118,7 +118,7 @@ func (r *streamReader) next(t *testing.T) (moved bool, err error) {
 // not ended yet.
 func isAhead(t *testing.T, txPos string, pos source.Position) bool {
 	t.Helper()
-	kind, text, _ := strings.Cut(string(pos), ":")
+	kind, text, _ := strings.Cut(string(pos.Published()), ":")
 	switch kind {
 	case "mysql":
 		read, err := gtid.ParseSet(text)

@@ -185,7 +185,7 @@ func positionText(p source.Position) string {
 	if p == "" {
 		return "the initial position"
 	}
-	return string(p)
+	return string(p.Published())
 }
 
 // formatAfterPositionPhrase returns " after <p> and", or "" if p is empty. The phrase is part of a

@@ -20,7 +20,7 @@ import (
 //	file:3e11fa47-71ca-11e1-9e33-c80aa9429562:binlog.000003:157
 //
 // The last kind is for MySQL without GTIDs. The first two may be empty after the colon, which means
-// the start of the binlog.
+// the start of the binlog. A checkpoint can end in its Reread, as in mariadb:0-1-100+xa=0-1-95.
 type Position struct {
 	Kind  Kind
 	Set   gtid.Set           // of KindMySQL
@@ -29,6 +29,15 @@ type Position struct {
 	// Origin is where the checkpoint was read. It is not part of the encoded position, and is nil
 	// for a position that has another source, such as an operator.
 	Origin *Origin
+	// Reread is an earlier position of the same kind, before the oldest XA transaction that is
+	// prepared at this one. It is nil if there is none, and for KindMySQL. It is never modified.
+	Reread *Position
+}
+
+// WithReread returns the position with another Reread.
+func (p Position) WithReread(from *Position) Position {
+	p.Reread = from
+	return p
 }
 
 // WasReadFrom reports whether the position is known to come from the binlog of the given server.
@@ -48,17 +57,23 @@ const (
 
 // Encode returns the text that is stored as a checkpoint.
 func (p Position) Encode() source.Position {
-	var text string
+	text := string(p.Kind) + ":" + p.place()
+	if p.Reread != nil {
+		text += source.RereadSeparator + p.Reread.place()
+	}
+	return source.Position(text)
+}
+
+func (p Position) place() string {
 	switch p.Kind {
 	case KindMySQL:
-		text = p.Set.String()
+		return p.Set.String()
 	case KindMariaDB:
-		text = p.Maria.String()
+		return p.Maria.String()
 	case KindFile:
-		text = p.File.String()
+		return p.File.String()
 	}
-
-	return source.Position(string(p.Kind) + ":" + text)
+	return ""
 }
 
 // Clone returns a copy that later changes of p do not affect.
@@ -69,20 +84,19 @@ func (p Position) Clone() Position {
 }
 
 // ParsePosition parses the result of Encode.
-func ParsePosition(p source.Position) (at Position, err error) {
+func ParsePosition(p source.Position) (Position, error) {
 	name, text, _ := strings.Cut(string(p), ":")
-	at.Kind = Kind(name)
-
-	switch at.Kind {
-	case KindMySQL:
-		at.Set, err = gtid.ParseSet(text)
-	case KindMariaDB:
-		at.Maria, err = gtid.ParseMariaPosition(text)
-	case KindFile:
-		at.File, err = parseFilePosition(text)
-	default:
+	kind := Kind(name)
+	if kind != KindMySQL && kind != KindMariaDB && kind != KindFile {
 		return Position{}, fmt.Errorf("position %q is invalid: expected mysql:<GTID set>, mariadb:<GTID position> "+
 			"or file:<server UUID>:<file>:<offset>", p)
+	}
+
+	text, reread, hasReread := strings.Cut(text, source.RereadSeparator)
+	at, err := parsePlace(kind, text)
+	if err == nil && hasReread && kind != KindMySQL {
+		at.Reread = new(Position)
+		*at.Reread, err = parsePlace(kind, reread)
 	}
 	if err != nil {
 		return Position{}, fmt.Errorf("position %q: %w", p, err)
@@ -93,6 +107,19 @@ func ParsePosition(p source.Position) (at Position, err error) {
 	}
 
 	return at, nil
+}
+
+func parsePlace(kind Kind, text string) (at Position, err error) {
+	at.Kind = kind
+	switch kind {
+	case KindMySQL:
+		at.Set, err = gtid.ParseSet(text)
+	case KindMariaDB:
+		at.Maria, err = gtid.ParseMariaPosition(text)
+	case KindFile:
+		at.File, err = parseFilePosition(text)
+	}
+	return at, err
 }
 
 // HasReached reports whether a reader at p has read everything up to other. It returns false for
