@@ -4,16 +4,12 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 )
-
-// maxErrorTextBytes is the maximum length of the error text in a dead letter's header, in bytes.
-const maxErrorTextBytes = 2000
 
 // sendDeadLetters sends undecodable records, and the messages that get no further retry, to the
 // dead-letter topic. Once Kafka acknowledges them, they are removed from the batch.
@@ -32,19 +28,25 @@ func (w *worker) sendDeadLetters(ctx context.Context, p *partition, b *batch, er
 
 	var dead, retried []kafkasync.Message
 	for _, m := range b.pending {
-		if failed := b.failureOf(&m); w.isHopeless(&m, failed) {
-			dead = append(dead, m)
-			letters = append(letters, w.buildDeadLetter(p, m.Offset, recordOf(&m), failed))
-		} else {
+		failed := b.failureOf(&m)
+		if !w.isHopeless(&m, failed) {
 			retried = append(retried, m)
+			continue
+		}
+
+		dead = append(dead, m)
+		letter := w.buildDeadLetter(p, m.Offset, recordOf(&m), failed)
+		if !w.traits.isSync || !w.letters.postponeIfRepeat(&m, letter) {
+			letters = append(letters, letter)
 		}
 	}
 
-	if len(letters) == 0 {
+	buried := len(b.undecodable) + len(dead)
+	if buried == 0 {
 		return err
 	}
 
-	if sending := w.letters.sender.Send(ctx, letters); sending != nil {
+	if sending := w.letters.send(ctx, letters); sending != nil {
 		return fmt.Errorf("sending %d messages to the dead-letter topic %s: %w; the messages had failed with: %w",
 			len(letters), w.cfg.DeadLetters, sending, err)
 	}
@@ -53,8 +55,8 @@ func (w *worker) sendDeadLetters(ctx context.Context, p *partition, b *batch, er
 	}
 
 	w.log.ErrorContext(ctx, "failed messages were sent to the dead-letter topic", "dead_letters", w.cfg.DeadLetters,
-		"count", len(letters), "err", err)
-	w.status.update(func(s *status) { s.totals.Buried += int64(len(letters)) })
+		"count", buried, "err", err)
+	w.status.update(func(s *status) { s.totals.Buried += int64(buried) })
 
 	b.undecodable = nil
 	b.pending = retried
@@ -76,11 +78,6 @@ func recordOf(m *kafkasync.Message) broker.Record {
 }
 
 func (w *worker) buildDeadLetter(p *partition, offset int64, original broker.Record, failed messageFailure) broker.Record {
-	text := strings.ToValidUTF8(failed.err.Error(), "?")
-	if len(text) > maxErrorTextBytes {
-		text = strings.ToValidUTF8(text[:maxErrorTextBytes], "")
-	}
-
 	return deadletter.Annotate(original, [][2]string{
 		{deadletter.HeaderConsumer, w.cfg.Name},
 		{deadletter.HeaderTopic, p.Topic},
@@ -88,6 +85,6 @@ func (w *worker) buildDeadLetter(p *partition, offset int64, original broker.Rec
 		{deadletter.HeaderOffset, strconv.FormatInt(offset, 10)},
 		{deadletter.HeaderAttempts, strconv.Itoa(failed.times)},
 		{deadletter.HeaderAt, strconv.FormatInt(time.Now().UnixMilli(), 10)},
-		{deadletter.HeaderError, text},
+		{deadletter.HeaderError, deadletter.ErrorText(failed.err)},
 	}...)
 }

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// lettersEvery is how often a process reads what other processes and 'dlq discard' have written.
+	// lettersEvery is how often a process reads what other processes and 'dlq discard' have written,
+	// and sends its repeats.
 	lettersEvery = time.Minute
 	// lettersTimeout limits one such read. The next one continues it.
 	lettersTimeout = 10 * time.Second
@@ -34,6 +35,7 @@ type deadLetterTopic struct {
 	sender   broker.Sender
 	reader   scan.Reader
 	log      *slog.Logger
+	repeats  repeats
 
 	catchingUp wait.Mutex
 	isBehind   atomic.Bool // a partition's former owner may have sent letters since the last read
@@ -59,15 +61,25 @@ func (t *deadLetterTopic) startFollowing(ctx context.Context) (closeTopic func()
 	following.Go(func() {
 		for wait.For(ctx, lettersEvery) {
 			t.read(ctx)
+			t.sendRepeats(ctx)
 		}
 	})
 
 	return func() {
 		stop()
 		following.Wait()
+
+		t.sendRepeats(context.WithoutCancel(ctx))
 		t.reader.Close()
 		t.sender.Close()
 	}
+}
+
+func (t *deadLetterTopic) send(ctx context.Context, letters []broker.Record) error {
+	if len(letters) == 0 {
+		return nil
+	}
+	return t.sender.Send(ctx, letters)
 }
 
 func (t *deadLetterTopic) read(ctx context.Context) {
@@ -120,6 +132,9 @@ func (t *deadLetterTopic) resolve(ctx context.Context, attempted, failed []kafka
 	if len(repairs) == 0 {
 		return
 	}
+
+	t.repeats.mu.Lock()
+	defer t.repeats.mu.Unlock()
 
 	resolutions := make([]broker.Record, len(repairs))
 	for i := range repairs {

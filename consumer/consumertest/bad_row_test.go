@@ -3,6 +3,7 @@ package consumertest
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -239,6 +240,41 @@ func TestDeadLetter_IsOpenUntilItsRowSucceeds(t *testing.T) {
 
 		k.Publish(newer) // as a redrive does
 		k.wantOpen("14")
+	})
+}
+
+func TestDeadLetter_OfOpenRowIsRepeatedOnceAMinute(t *testing.T) {
+	m := &mirror{refused: []int{13}}
+	Run(t, products("dead"), m.sync(), func(k *Kafka) {
+		var last kafkasync.Message
+		update := func(times int) {
+			for range times {
+				last = k.Publish(row(13))[0]
+				k.Pass(time.Second)
+			}
+		}
+		wantNewestOf := func(letters int) {
+			t.Helper()
+			open := k.OpenDeadLetters()
+			if got := len(k.DeadLetters()); got != letters || open[0].Headers["seq"] != fmt.Sprint(last.Seq) {
+				t.Errorf("got %d letters and the open %v, want %d and the seq %d", got, open, letters, last.Seq)
+			}
+		}
+
+		update(100)
+		k.WantCommitted("products", 1, 100)
+		k.Pass(30 * time.Second)
+		wantNewestOf(3)
+
+		update(2)
+		k.Restart()
+		wantNewestOf(4)
+
+		update(2)
+		m.refused = nil
+		update(1)
+		k.Pass(2 * time.Minute)
+		k.wantOpen()
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -118,6 +119,38 @@ func TestSync_DeadLettersOnlyRejectedDocuments(t *testing.T) {
 				t.Errorf("%s: got a dead letter after the retries: %t, want %t", name, got, want)
 			}
 		})
+	}
+}
+
+func TestSync_KeepsValuesOfRowsOutOfDeadLetters(t *testing.T) {
+	for rejection, want := range map[string]string{
+		`{"type":"mapper_parsing_exception","reason":"failed to parse field [name] of type [long] in document with id '7'. ` +
+			`Preview of field's value: 'private'","caused_by":{"type":"illegal_argument_exception","reason":"For input string: private"}}`: "field [name] of type [long]",
+		`{"type":"document_parsing_exception","reason":"[1:9] failed to parse field [name] of type [date] in private"}`: "field [name] of type [date]",
+		`{"type":"fail_processor_exception","reason":"private is banned"}`:                                              "fail_processor_exception",
+	} {
+		ix := newScripted(t, func(request string) (int, string) {
+			if strings.Contains(request, `{"delete":`) {
+				return http.StatusOK, `{"errors":false}`
+			}
+			return http.StatusOK, `{"errors":true,"items":[{"index":{"_id":"7","status":400,"error":` + rejection + `}}]}`
+		})
+		load := func(context.Context, []int) (map[int]row, error) { return map[int]row{7: {Name: "private"}}, nil }
+
+		var log strings.Builder
+		cfg := consumer.Config{Topics: []string{"products"}, DeadLetters: "dead", Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		consumertest.Run(t, cfg, ix.Sync("public.products", load), func(k *consumertest.Kafka) {
+			k.Publish(consumertest.Change("products", "public.products", 7))
+			k.Pass(time.Second)
+
+			if got := fmt.Sprint(k.DeadLetters()); strings.Contains(got, "private") || !strings.Contains(got, want) {
+				t.Errorf("got the letters %s, want %q and no value", got, want)
+			}
+		})
+
+		if !strings.Contains(log.String(), "private") {
+			t.Errorf("got the log %q, want the engine's whole reason", log.String())
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
 	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/lib/rowid"
 )
@@ -96,7 +97,8 @@ func encodeUpsert[K comparable, Row any](item *consumer.Item[K, Row]) ([]byte, e
 
 	row, err := encodeRow(&item.Row)
 	if err != nil {
-		return nil, fmt.Errorf("encoding the document %s: %w", id, err)
+		doing := "encoding the document " + id
+		return nil, &deadletter.RowDataError{Summary: doing + " has failed", Err: fmt.Errorf("%s: %w", doing, err)}
 	}
 
 	const overhead = 128
@@ -217,7 +219,9 @@ func (ix *Index[K, Row]) bulkError(writes []write, reply []byte) error {
 			continue
 		}
 
-		err := fmt.Errorf("writing the document %s to the index %s: %w", item.ID, ix.cfg.Index, item.Err())
+		doing := fmt.Sprintf("writing the document %s to the index %s", item.ID, ix.cfg.Index)
+		err := &deadletter.RowDataError{Summary: doing + ": " + item.Error.Summary(), Err: fmt.Errorf("%s: %w", doing, item.Err())}
+
 		switch w := &writes[i]; {
 		case item.IsRejectedByModel() && w.message != nil: // the model may only be overloaded
 			rejections = append(rejections, consumer.Failed(*w.message, err))

@@ -151,6 +151,12 @@ func (s *Set) IsEmpty() bool {
 	return len(s.open) == 0
 }
 
+// RowID identifies what m is about, for as long as the set exists.
+func (s *Set) RowID(m *kafkasync.Message) uint64 {
+	id, _ := s.idOf(subjectOf(s.consumer, m))
+	return id
+}
+
 // IsOpen reports whether the set's consumer has an open letter about the same thing as m.
 func (s *Set) IsOpen(m *kafkasync.Message) bool {
 	s.mu.RLock()

@@ -30,6 +30,25 @@ func (c *Cause) Text() string {
 	return c.Reason + ": " + c.CausedBy.Text()
 }
 
+// unparsableField matches the start of the most common reason for rejecting a document.
+// Elasticsearch 8 puts a line and a column first.
+var unparsableField = regexp.MustCompile(`^(?:\[\d+:\d+\] )?(failed to parse field \[[^]]*\] of type \[\w+\])`)
+
+// Summary is Text without the values of a document: the types of the error and of its causes, and
+// the field that could not be parsed.
+func (c *Cause) Summary() string {
+	var types []string
+	for cause := c; cause != nil; cause = cause.CausedBy {
+		types = append(types, cause.Type)
+	}
+
+	summary := strings.Join(types, ", caused by ")
+	if field := unparsableField.FindStringSubmatch(c.Reason); field != nil {
+		return field[1] + " (" + summary + ")"
+	}
+	return summary
+}
+
 // HasType reports whether the error or one of its causes is of this type.
 func (c *Cause) HasType(kind string) bool {
 	return c != nil && (c.Type == kind || c.CausedBy.HasType(kind))
