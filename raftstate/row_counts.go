@@ -9,9 +9,12 @@ import (
 )
 
 // RowCount returns the stored count of a table, or the zero value.
-func (l *Lease) RowCount(table string) source.RowCount {
-	return bucketValue(l.node.machine, state.RowCountsBucket(l.pipeline), table)
+func (n *Node) RowCount(pipeline, table string) source.RowCount {
+	return bucketValue(n.machine, state.RowCountsBucket(pipeline), table)
 }
+
+// RowCount is Node.RowCount for the lease's pipeline.
+func (l *Lease) RowCount(table string) source.RowCount { return l.node.RowCount(l.pipeline, table) }
 
 // SaveRowCounts replaces the counts of some tables, and waits for a quorum.
 func (l *Lease) SaveRowCounts(ctx context.Context, counts map[string]source.RowCount) error {

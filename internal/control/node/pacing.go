@@ -20,13 +20,15 @@ func (n *Node) newPacing(p config.Pipeline, router *route.Router) backfill.Pacin
 			// A detected cascade can recur every second, so its table would be resent without end.
 			return n.cfg.Ephemeral || g.Kind != source.GapUnfollowed && router.NoticePolicy(g.Table) == source.ResendOnNotice
 		},
-		Readers: func() func(string) bool { return n.routineReaders(p.Name, router) },
+		Readers: func() func(string) backfill.Readership { return n.routineReaders(p.Name, router) },
 	}
 }
 
-// routineReaders returns a function that reports whether a consumer group or a queue store reads a
-// table.
-func (n *Node) routineReaders(pipeline string, router *route.Router) func(table string) bool {
+// maxRowsForPossibleReader is the size from which a table is not resent on the chance of a reader.
+const maxRowsForPossibleReader = 1_000_000
+
+// routineReaders returns a function that reports who reads a table.
+func (n *Node) routineReaders(pipeline string, router *route.Router) func(table string) backfill.Readership {
 	generations := n.stores.GenerationsOfPipeline(pipeline)
 	isConsumed := n.report.ConsumedTopics()
 	captured := cluster.TableNames(cluster.PipelineState(n.raft, pipeline).Covered)
@@ -38,7 +40,17 @@ func (n *Node) routineReaders(pipeline string, router *route.Router) func(table 
 		}
 	}
 
-	return func(table string) bool {
-		return consumed[table] || slices.ContainsFunc(generations, func(gen dependency.Generation) bool { return gen.Forwards(table) })
+	return func(table string) backfill.Readership {
+		if consumed[table] || slices.ContainsFunc(generations, func(gen dependency.Generation) bool { return gen.Forwards(table) }) {
+			return backfill.KnownReader
+		}
+
+		count := n.raft.RowCount(pipeline, table)
+		isSmall := count != source.RowCount{} && count.Rows < maxRowsForPossibleReader
+		isForConsumers := !n.report.Embedded && !router.IsUnpublishedTable(table) && !router.IsPublishedOnlyForStores(table)
+		if isSmall && isForConsumers {
+			return backfill.PossibleReader
+		}
+		return backfill.NoReader
 	}
 }

@@ -19,9 +19,9 @@ const (
 	routineShare = 0.01
 	// unlimitedRate stands in for the rate of a pipeline that has no limit.
 	unlimitedRate = 20_000
-	// unfollowedFactor prolongs Pacing.Every for cascades that were only detected, because most of
-	// those have changed no row.
-	unfollowedFactor = 24
+	// doubtFactor prolongs Pacing.Every for repairs that are mostly in vain: those of cascades that
+	// were only detected, and those without a known reader.
+	doubtFactor = 24
 )
 
 // Pacing spaces out the repairs of routine gaps. Its results depend only on what the cluster has
@@ -32,9 +32,23 @@ type Pacing struct {
 
 	// IsExempt reports whether a routine gap waits for no turn.
 	IsExempt func(source.Gap) bool
-	// Readers returns a function that reports whether anything would read a table's routine repair.
-	Readers func() (isRead func(table string) bool)
+	// Readers returns a function that reports who would read a table's routine repair.
+	Readers func() func(table string) Readership
 }
+
+// Readership is what is known about the readers of a table.
+type Readership int
+
+// The values are in the order in which tables get their turn.
+const (
+	// KnownReader is a consumer group or a queue store.
+	KnownReader Readership = iota
+	// PossibleReader may exist unseen, because it commits no offsets, or ACLs hide its group. Its
+	// table gets a turn once a day, and never delays that of a known reader by its pause.
+	PossibleReader
+	// NoReader gets no turn.
+	NoReader
+)
 
 // isPrompt reports whether the repair of a gap needs no turn.
 func (p *Pacing) isPrompt(g source.Gap) bool {
@@ -61,6 +75,12 @@ type Wait struct {
 	NotBefore time.Time // an older gap of another table may prolong the wait
 	Unread    bool      // the table gets no turn, because nothing reads it
 	IsNext    bool      // the table has its turn now
+
+	readers Readership
+}
+
+func (w *Wait) compare(other Wait) int {
+	return cmp.Or(cmp.Compare(w.readers, other.readers), w.Since.Compare(other.Since))
 }
 
 // Waits returns the tables that wait for their turn. The repair of at most one may start.
@@ -70,24 +90,22 @@ func (p *Pacing) Waits(view *View, now time.Time) map[string]Wait {
 		return nil
 	}
 
-	isRead := func(string) bool { return true }
+	readersOf := func(string) Readership { return KnownReader }
 	if p.Readers != nil {
-		isRead = p.Readers()
+		readersOf = p.Readers()
 	}
-
 	last := lastFullBackfills(view.Backfills)
-	pauseEnd := p.pauseEnd(last)
+	pauseEnds := p.pauseEnds(last, readersOf)
+
 	waits := make(map[string]Wait, len(waiting))
 	next := ""
-
 	for table, gaps := range waiting {
-		w := p.waitOf(gaps, cmp.Or(last[table], &Backfill{}))
-		w.NotBefore = timex.Later(w.NotBefore, pauseEnd)
-		w.Unread = !isRead(table)
+		w := p.waitOf(gaps, cmp.Or(last[table], &Backfill{}), readersOf(table))
+		w.NotBefore = timex.Later(w.NotBefore, pauseEnds[w.readers])
 		waits[table] = w
 
-		isOldest := next == "" || cmp.Or(w.Since.Compare(waits[next].Since), cmp.Compare(table, next)) < 0
-		if isOldest && !w.Unread && !now.Before(w.NotBefore) {
+		isFirst := next == "" || cmp.Or(w.compare(waits[next]), cmp.Compare(table, next)) < 0
+		if isFirst && !w.Unread && !now.Before(w.NotBefore) {
 			next = table
 		}
 	}
@@ -137,10 +155,11 @@ func (p *Pacing) waitingGaps(view *View) gapsByTable {
 }
 
 // waitOf returns a table's wait, as far as it follows from the table's own last backfill.
-func (p *Pacing) waitOf(gaps []source.Gap, last *Backfill) Wait {
+func (p *Pacing) waitOf(gaps []source.Gap, last *Backfill, readers Readership) Wait {
 	every := cmp.Or(p.Every, time.Hour)
-	if !slices.ContainsFunc(gaps, func(g source.Gap) bool { return g.Kind != source.GapUnfollowed }) {
-		every *= unfollowedFactor
+	hasChangedRows := slices.ContainsFunc(gaps, func(g source.Gap) bool { return g.Kind != source.GapUnfollowed })
+	if !hasChangedRows || readers != KnownReader {
+		every *= doubtFactor
 	}
 
 	// A gap that has replaced another during a resend keeps a time that the resend has settled.
@@ -148,19 +167,31 @@ func (p *Pacing) waitOf(gaps []source.Gap, last *Backfill) Wait {
 	return Wait{
 		Since:     timex.Later(time.Unix(oldest, 0), last.Sent),
 		NotBefore: timex.Later(last.LastRoutine.Sent.Add(every), last.CooldownEnd(gaps)),
+		Unread:    readers == NoReader,
+		readers:   readers,
 	}
 }
 
-// pauseEnd returns when the pipeline has made up for the load of its routine repairs.
-func (p *Pacing) pauseEnd(last map[string]*Backfill) (end time.Time) {
+// pauseEnds returns, for the tables of each readership, when the pipeline has made up for the load
+// of its routine repairs.
+func (p *Pacing) pauseEnds(last map[string]*Backfill, readersOf func(string) Readership) map[Readership]time.Time {
 	const maxPause = 100 * 365 * 24 * time.Hour // keeps a Duration from overflowing
 	rowsPerSecond := routineShare * float64(cmp.Or(p.Rate, unlimitedRate))
 
-	for _, b := range last {
+	ends := map[Readership]time.Time{}
+	for table, b := range last {
+		if b.LastRoutine.Sent.IsZero() {
+			continue
+		}
 		seconds := min(float64(b.LastRoutine.Rows)/rowsPerSecond, maxPause.Seconds())
-		end = timex.Later(end, b.LastRoutine.Sent.Add(time.Duration(seconds*float64(time.Second))))
+		end := b.LastRoutine.Sent.Add(time.Duration(seconds * float64(time.Second)))
+
+		ends[PossibleReader] = timex.Later(ends[PossibleReader], end)
+		if readersOf(table) != PossibleReader {
+			ends[KnownReader] = timex.Later(ends[KnownReader], end)
+		}
 	}
-	return end
+	return ends
 }
 
 // isTurnTaken reports whether a routine repair is under way. One that cannot read its table, or

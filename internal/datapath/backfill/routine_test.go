@@ -181,6 +181,45 @@ func TestRoutineRepair_TableThatCannotBeReadHoldsUpNoOther(t *testing.T) {
 	})
 }
 
+func knownReadersOf(tables []string, otherwise backfill.Readership) func() func(string) backfill.Readership {
+	readersOf := func(table string) backfill.Readership {
+		if slices.Contains(tables, table) {
+			return backfill.KnownReader
+		}
+		return otherwise
+	}
+	return func() func(string) backfill.Readership { return readersOf }
+}
+
+func TestRoutineRepair_ForPossibleReaderIsLastDailyAndDelaysNoKnownOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(10_000)
+		w.tables[lines] = []int64{1}
+		readers := func(c *backfill.Config) {
+			c.Pacing.Rate = 100 // so that the pause after items is almost three hours
+			c.Pacing.Readers = knownReadersOf([]string{lines}, backfill.PossibleReader)
+		}
+		wantAfter := func(d time.Duration, want ...string) {
+			t.Helper()
+			w.lead(t, d, readers)
+			if got := w.sweptTables(); !slices.Equal(got, want) {
+				t.Fatalf("got resends of %v, want %v", got, want)
+			}
+		}
+
+		w.record(items, source.GapPartition)
+		advance(time.Minute)
+		w.record(lines, source.GapPartition)
+		wantAfter(61*time.Minute, lines, items)
+
+		w.record(items, source.GapPartition)
+		w.record(lines, source.GapPartition)
+		wantAfter(22*time.Hour, lines, items, lines)
+		wantAfter(2*time.Hour, lines, items, lines)
+		wantAfter(time.Minute, lines, items, lines, items)
+	})
+}
+
 func TestRoutineRepair_WaitsUntilSomethingReadsTheTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newSimulation(10)
@@ -190,9 +229,7 @@ func TestRoutineRepair_WaitsUntilSomethingReadsTheTable(t *testing.T) {
 
 		var read []string
 		readers := func(c *backfill.Config) {
-			c.Pacing.Readers = func() func(string) bool {
-				return func(table string) bool { return slices.Contains(read, table) }
-			}
+			c.Pacing.Readers = knownReadersOf(read, backfill.NoReader)
 		}
 
 		for _, read = range [][]string{nil, {lines}, {lines, items}} {

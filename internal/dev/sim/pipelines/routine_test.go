@@ -69,28 +69,28 @@ func awaitTurn(s *sim.StoreCluster, fix string) {
 	}
 }
 
-func TestRoutineGap_WaitsForConsumerAndTurnButStoreDoesNot(t *testing.T) {
+func TestRoutineGap_WaitsForItsTurnButStoreDoesNot(t *testing.T) {
 	var gaps gapRecorder
 	sim.RunStore(t, sim.StoreSetup{Prepare: gaps.install}, func(s *sim.StoreCluster) {
 		s.Await(time.Minute, "the initial snapshot", hasNoGap)
 		before := s.Documents(sim.AllItems)
 
-		gaps.record(s, source.GapPartition)
-		s.RunStoreWait(api.WaitForStore{})
-		sim.Sleep(30 * time.Second)
-		awaitTurn(s, "once a consumer group reads its topic")
-		s.AwaitStore(time.Second, "no staleness", func(one api.Store) bool { return one.StaleSeconds >= 0 && one.StaleSeconds < 5 })
-
 		// No pass is requested here, so only the repair's messages could show the store this change.
 		s.DB.CommitUnlogged(sim.Steps(sourcetest.Update, 1, 1, "unlogged"))
-		if _, err := s.Kafka.Reset(s.T.Context(), "indexer", "items", consumer.Latest()); err != nil {
-			s.T.Fatal(err)
-		}
-		s.Await(time.Minute, "the repair", hasNoGap)
+		gaps.record(s, source.GapPartition)
+		s.Await(time.Minute, "the repair for a reader without a group", hasNoGap)
 		s.ExpectUnchanged(before, 5*time.Second)
 
 		s.Insert(1)
 		gaps.record(s, source.GapPartition)
+		s.RunStoreWait(api.WaitForStore{})
+		sim.Sleep(30 * time.Second)
+		awaitTurn(s, "in its turn, from 2000-01-02 00:0")
+		s.AwaitStore(time.Second, "no staleness", func(one api.Store) bool { return one.StaleSeconds >= 0 && one.StaleSeconds < 5 })
+
+		if _, err := s.Kafka.Reset(s.T.Context(), "indexer", "items", consumer.Latest()); err != nil {
+			s.T.Fatal(err)
+		}
 		s.Kill(s.Status().Cluster.Leader)
 		s.Await(time.Minute, "the time of the next repair", func(status api.Status) bool {
 			return len(status.Gaps) == 1 && strings.Contains(status.Gaps[0].Fix, "in its turn, from 2000-01-01 01:0")
