@@ -21,6 +21,7 @@ type Groups struct {
 	// partition is leaderless, because nothing can be written to it.
 	known map[rdkafka.PartitionKey]rdkafka.PartitionOffsets
 	scan  groupScan
+	newer newerGroups
 }
 
 // NewGroups returns a Groups that connects on first use.
@@ -35,6 +36,7 @@ func (g *Groups) Close() {
 	}
 
 	g.groups.Close()
+	g.newer.close()
 	rdkafka.CloseWithTimeout(g.admin.Close)
 	g.groups = nil
 	g.admin = nil
@@ -69,6 +71,7 @@ func (g *Groups) open() error {
 
 	g.groups = groups
 	g.admin = admin
+	g.newer.open(g.cfg)
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
@@ -31,6 +32,9 @@ type GroupListing struct {
 	Missing    map[string]bool
 	Denied     []string // the groups that this client may not describe
 	Unanswered []string // the groups about which nothing has been learned
+
+	// ShareTopics holds the topics that share groups read. It must not be modified.
+	ShareTopics map[string]bool
 
 	// Uninspected counts the other groups of the cluster whose topics are not known yet.
 	Uninspected int
@@ -96,7 +100,11 @@ func (g *Groups) Find(ctx context.Context, q GroupQuery) (GroupListing, error) {
 func (g *Groups) find(ctx context.Context, q GroupQuery) (GroupListing, error) {
 	found := GroupListing{Missing: map[string]bool{}}
 
+	var listing sync.WaitGroup
+	listing.Go(func() { _ = g.newer.refresh(ctx) }) // an outage also shows in librdkafka's listing
 	listed, err := g.groups.List(ctx)
+	listing.Wait()
+
 	if err != nil {
 		found.Err = fmt.Errorf("listing consumer groups: %w", err)
 	}
@@ -104,7 +112,8 @@ func (g *Groups) find(ctx context.Context, q GroupQuery) (GroupListing, error) {
 		return GroupListing{}, found.Err
 	}
 
-	inspections := g.scan.plan(listed, q)
+	found.ShareTopics = g.newer.shareTopics
+	inspections := g.scan.plan(g.newer.withStreams(listed), q)
 	inspectGroups(ctx, g.groups, inspections, q.Topics)
 	found.Uninspected = g.scan.record(inspections)
 

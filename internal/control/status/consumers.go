@@ -42,6 +42,8 @@ type consumerMonitor struct {
 	seen  map[string]groupSnapshot        // by group; only run uses it
 	read  atomic.Pointer[roster.Progress] // nil while nothing is known
 
+	shareTopics atomic.Pointer[map[string]bool] // of share groups; nil before the first poll
+
 	lags      lagMeter // only run uses these three
 	letters   letterMonitor
 	lagErrors wait.ErrorDeduper
@@ -114,6 +116,8 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 		c.noteUnchecked(&kafka.GroupListing{Err: err}, roster.Unwatched{}, asked)
 		return err
 	}
+
+	c.shareTopics.Store(&listing.ShareTopics)
 
 	isAnswered := func(g kafka.Group) bool { return !slices.Contains(listing.Unanswered, g.Name) }
 	c.last = slices.Concat(listing.Groups, slicesx.WithoutFunc(c.last, isAnswered))

@@ -1,6 +1,7 @@
 package status
 
 import (
+	"maps"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -14,8 +15,8 @@ import (
 // maxUncheckedTime is how long Kafka may fail to list the groups before any topic counts as read.
 const maxUncheckedTime = 10 * time.Minute
 
-// ConsumedTopics returns a function that reports whether a topic has a consumer group other than a
-// store's, running or not. It knows of none until the leader has asked Kafka.
+// ConsumedTopics returns a function that reports whether a topic has a group of any type, other than
+// a store's, running or not. It knows of none until the leader has asked Kafka.
 func (c *Collector) ConsumedTopics() func(topic string) bool {
 	if c.Embedded {
 		return func(string) bool { return false }
@@ -25,6 +26,9 @@ func (c *Collector) ConsumedTopics() func(topic string) bool {
 	}
 
 	consumed := map[string]bool{}
+	if shared := c.consumers.shareTopics.Load(); shared != nil {
+		maps.Copy(consumed, *shared)
+	}
 	for _, group := range c.consumers.status() {
 		if record.IsGroupOfAnyStore(group.Group) {
 			continue

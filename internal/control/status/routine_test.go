@@ -55,3 +55,18 @@ func TestConsumedTopics_AssumesConsumersIfGroupsCannotBeListedForLong(t *testing
 		}
 	})
 }
+
+func TestConsumedTopics_IncludesThoseOfShareGroups(t *testing.T) {
+	c, _ := newLeader("t")
+	c.consumers.topics = func() map[string]bool { return map[string]bool{"t": true, "u": true} }
+	c.consumers.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) {
+		return kafka.GroupListing{ShareTopics: map[string]bool{"t": true}}, nil
+	}
+
+	if err := c.consumers.pollOnce(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if isConsumed := c.ConsumedTopics(); !isConsumed("t") || isConsumed("u") {
+		t.Errorf("got t: %t and u: %t, want only the share group's topic", isConsumed("t"), isConsumed("u"))
+	}
+}

@@ -12,7 +12,6 @@ package wide
 import (
 	"context"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -85,9 +84,9 @@ type record struct {
 // Connect returns a Producer once a broker has given it a producer ID.
 func Connect(ctx context.Context, cfg *Config, events Events) (*Producer, error) {
 	watch := &hooks{events: events}
-	client, err := kgo.NewClient(append(slices.Clone(cfg.options), kgo.WithHooks(watch))...)
+	client, err := cfg.NewClient(kgo.WithHooks(watch))
 	if err != nil {
-		return nil, fmt.Errorf("opening franz-go: %w", err)
+		return nil, err
 	}
 
 	if _, _, err := client.ProducerID(ctx); err != nil {
