@@ -19,6 +19,8 @@ type Problem struct {
 	Excerpt string // the line before, the line, and a caret; without secrets and comments
 	What    string // what is wrong
 	Fix     string // how to correct it
+
+	UnsetVariable bool // Fix says to set an environment variable
 }
 
 // String returns the problem as a block of lines for the user.
@@ -50,6 +52,11 @@ const (
 
 // reportProblem records a config error at a token, or at the start of the file if at is nil.
 func (r *reader) reportProblem(at *token.Token, what, fix string) {
+	r.addProblem(at, Problem{What: what, Fix: fix})
+}
+
+// addProblem records a problem with its place.
+func (r *reader) addProblem(at *token.Token, p Problem) {
 	if len(r.problems) >= maxProblems {
 		return
 	}
@@ -59,7 +66,8 @@ func (r *reader) reportProblem(at *token.Token, what, fix string) {
 		line, column = max(at.Position.Line, 1), max(at.Position.Column, 1)
 	}
 
-	p := Problem{r.file, line, column, r.redacted.excerptAt(line, column), what, fix}
+	p.File, p.Line, p.Column = r.file, line, column
+	p.Excerpt = r.redacted.excerptAt(line, column)
 	r.problems = slicesx.AppendNew(r.problems, p) // an alias is read once for each use
 }
 

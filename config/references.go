@@ -9,9 +9,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 )
 
-// SetVariableFix is the Fix of a Problem with a variable that is not set.
-const SetVariableFix = "set the variable in the environment of this process"
-
 var envName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // listIndex matches a list index in the path of a field.
@@ -45,27 +42,30 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 
 		out.WriteString(rest[:at])
 		name, after, closed := strings.Cut(rest[at+2:], "}")
-		var value, what, fix string
+		var value string
+		problem := &Problem{What: "a ${ in the value has no closing }", Fix: "add the }, or write $${ for a literal ${"}
 		if closed {
-			value, what, fix = r.resolveEnvOrFileRef(f, name)
-		} else {
-			what = "a ${ in the value has no closing }"
-			fix = "add the }, or write $${ for a literal ${"
+			value, problem = r.resolveEnvOrFileRef(f, name)
 		}
 
-		if (what != "" || value == "") && !r.isNeededByCLICommand(f) {
+		if (problem != nil || value == "") && !r.isNeededByCLICommand(f) {
 			r.omitted = true
 			return "", false
 		}
-		if what != "" {
+		if problem != nil {
 			if strings.HasSuffix(f.path, ".topic") && slices.Contains([]string{"pipeline", "schema", "table"}, name) {
-				fix = fmt.Sprintf("write {%s} without the $; the ${ } syntax is only for environment variables", name)
+				fix := fmt.Sprintf("write {%s} without the $; the ${ } syntax is only for environment variables", name)
+				problem = &Problem{What: problem.What, Fix: fix}
 			}
 			if secret && !isEnvOrFileReference(raw) {
-				what = "a ${ } reference in the value cannot be expanded"
-				fix = "check the names inside ${ }, or write $${ for a literal ${"
+				problem = &Problem{
+					What: "a ${ } reference in the value cannot be expanded",
+					Fix:  "check the names inside ${ }, or write $${ for a literal ${",
+				}
 			}
-			r.reportAtValue(f, f.path+": "+what, fix)
+
+			problem.What = f.path + ": " + problem.What
+			r.addProblem(f.tokenToReportErrorAt(), *problem)
 			return "", false
 		}
 
@@ -77,30 +77,37 @@ func (r *reader) expandReferences(f field, raw string, secret bool) (string, boo
 
 // resolveEnvOrFileRef returns the value of one ${NAME} or ${file:PATH} reference in a key's value,
 // or else what is wrong and a suggested remedy.
-func (r *reader) resolveEnvOrFileRef(f field, name string) (value, what, fix string) {
+func (r *reader) resolveEnvOrFileRef(f field, name string) (string, *Problem) {
 	if path, ok := strings.CutPrefix(name, "file:"); ok {
 		value, err := renewed.ReadSecret(path)
 		if err != nil {
-			return "", fmt.Sprintf("the file %q cannot be read: %v", path, err), "check the file's path and permissions"
+			return "", &Problem{What: fmt.Sprintf("the file %q cannot be read: %v", path, err), Fix: "check the file's path and permissions"}
 		}
 
 		r.inputs.addFile(f.path, path)
-		return value, "", ""
+		return value, nil
 	}
 
 	if !envName.MatchString(name) {
-		return "", fmt.Sprintf("%q is not a valid environment variable name", name),
-			"write ${NAME} or ${file:/path}; default values are not supported; $${ stands for a literal ${"
+		return "", &Problem{
+			What: fmt.Sprintf("%q is not a valid environment variable name", name),
+			Fix:  "write ${NAME} or ${file:/path}; default values are not supported; $${ stands for a literal ${",
+		}
 	}
 
 	value, ok := r.env(name)
 	if !ok {
-		return "", fmt.Sprintf("the environment variable %s is not set", name), SetVariableFix
+		return "", &Problem{
+			What: fmt.Sprintf("the environment variable %s is not set", name),
+			Fix:  "set the variable in the environment of this process",
+
+			UnsetVariable: true,
+		}
 	}
 
 	r.inputs.addVariable(f.path, name, value)
 	if f.spec.kind == kindHeader {
 		value = strings.TrimRight(value, " \t\r\n") // as in a Kubernetes Secret that was made from a file
 	}
-	return value, "", ""
+	return value, nil
 }

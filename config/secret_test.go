@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"os"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -254,4 +255,23 @@ func FuzzParseNeverPanicsAndNeverShowsWhatTheEnvironmentHolds(f *testing.F) {
 			t.Errorf("got %v, want the value of the variable hidden", err)
 		}
 	})
+}
+
+func TestParse_MarksUnsetVariables(t *testing.T) {
+	const file = `
+kafka: {brokers: [k:9092]}
+pipelines:
+  - name: shop
+    source: {postgres: {url: postgres://cdc@db/shop}}
+    tables:
+      - {match: public.*, topic: "%s"}
+`
+	for topic, want := range map[string]bool{"${UNSET}": true, "${table}": false, "${no name}": false} {
+		_, err := parse(fmt.Sprintf(file, topic))
+
+		problems, _ := errors.AsType[config.Problems](err)
+		if got := slices.ContainsFunc(problems, func(p config.Problem) bool { return p.UnsetVariable }); got != want || err == nil {
+			t.Errorf("%s: got %v for %v, want %v", topic, got, err, want)
+		}
+	}
 }

@@ -52,7 +52,7 @@ func MentionEnvironmentFile(err error, file string) error {
 
 	problems, _ := errors.AsType[config.Problems](err)
 	for i, p := range problems {
-		if p.Fix == config.SetVariableFix {
+		if p.UnsetVariable {
 			problems[i].Fix = "as root, set the variable in " + environmentFile + ", as NAME='value' without export"
 		}
 	}
