@@ -19,9 +19,8 @@ const causeDeleted = "the messages were deleted by the topic's retention, or man
 // the available messages, or nil.
 func detectGap(p *group.Partition) *Gap {
 	g := &Gap{Topic: p.Topic, Partition: p.Number, From: p.Committed, To: p.Committed}
-	n, _ := group.ParseReport(p.Note)
 	switch {
-	case group.TopicRecreated(n.TopicID, p.ID):
+	case isTopicRecreated(p):
 		g.Cause = errRecreated.Error()
 	case p.Committed < p.Begin:
 		g.To = p.Begin
@@ -33,6 +32,12 @@ func detectGap(p *group.Partition) *Gap {
 		return nil
 	}
 	return g
+}
+
+// isTopicRecreated reports whether a partition's offset belongs to an earlier topic of that name.
+func isTopicRecreated(p *group.Partition) bool {
+	n, _ := group.ParseReport(p.Note)
+	return p.Committed >= 0 && group.TopicRecreated(n.TopicID, p.ID)
 }
 
 // triggersBackfill reports whether kafkasync automatically resends all rows of the topic's tables
@@ -80,7 +85,7 @@ func (m *groupMember) applyGapPolicy(ctx context.Context, f *group.Partition, al
 		if answered {
 			b.gap = nil
 		}
-	case m.cfg.LoadOffset != nil && b.gap.Cause != errRecreated.Error():
+	case m.cfg.LoadOffset != nil && !isTopicRecreated(f):
 		return m.cfg.storedOffsetOutOfRangeError(b.gap)
 	case !b.gap.triggersBackfill() && m.expectsRebuild():
 		m.log.WarnContext(ctx, "unread messages were deleted; resuming at the oldest available message, and reporting the loss to kafkasync",

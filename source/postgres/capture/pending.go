@@ -244,6 +244,7 @@ func (tr *Tracker) addToCapturedTableList(
 ) error {
 	gaps := make(map[string]source.Gap, len(ready))
 	oidByName := make(map[string]uint32, len(ready))
+	wasCaptured := map[string]bool{}
 
 	for _, e := range ready {
 		oidByName[e.Name] = e.OID
@@ -264,6 +265,7 @@ func (tr *Tracker) addToCapturedTableList(
 				gap.Cause = source.CauseRecreated
 			}
 			gaps[c.Table] = gap
+			wasCaptured[c.Table] = true
 		}
 		return isAdded
 	})
@@ -293,7 +295,7 @@ func (tr *Tracker) addToCapturedTableList(
 			tr.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
 			continue
 		}
-		if g.Cause == causeLate { // as after every migration that creates a table and fills it
+		if !wasCaptured[g.Table] { // as after every migration that creates a table and fills it
 			tr.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
 			continue
 		}
