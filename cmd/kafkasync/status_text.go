@@ -196,7 +196,7 @@ func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline
 	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(human.AbridgedList(p.TableLabels(), listed), "none yet"))
 
 	if p.MessagesPerSecond != nil {
-		fmt.Fprintf(text, "  published: %s\n", human.FormatRate(*p.MessagesPerSecond))
+		fmt.Fprintf(text, "  published: %s messages/s\n", human.FormatRate(*p.MessagesPerSecond))
 	}
 	for _, a := range health.PipelineProgressLines(s, p, now) {
 		line := a.Text

@@ -36,7 +36,7 @@ const (
 // rateChart builds a chart of a per-second rate. `what` is the chart's label, and `unit` what is
 // counted. `current` is the current rate, or nil if unknown.
 func rateChart(what, unit string, current *float64, minutes []api.Minute, now time.Time) chart {
-	text := func(rate float64) string { return formatRate(rate) + " " + unit + "/s" }
+	text := func(rate float64) string { return human.FormatRate(rate) + " " + unit + "/s" }
 
 	c := newChart(minutes, now, api.Minute.Rate, text)
 	c.Top = strings.Replace(c.Top, " "+unit, "", 1)
@@ -103,11 +103,6 @@ func axisTop(peak float64) float64 {
 	peak = max(peak, 1)
 	unit := math.Pow10(int(math.Log10(peak)))
 	return math.Ceil(peak/unit) * unit
-}
-
-// formatRate formats a rate without its unit. A negative rate is unknown.
-func formatRate(rate float64) string {
-	return strings.TrimSuffix(human.FormatRate(rate), " messages/s")
 }
 
 // sparkline is a chart without axes, for a row of a table. Each series is one SVG path, because the

@@ -42,7 +42,7 @@ func newPage() (*page, error) {
 		"count":   human.Pluralize,
 		"joined":  human.ListUpTo,
 		"steps":   splitIntoSteps,
-		"rate":    formatRate,
+		"rate":    human.FormatRate,
 	}).Parse(pageHTML)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the status page: %w", err)

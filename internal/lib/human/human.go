@@ -100,15 +100,15 @@ func WithCommas[T int | int64](n T) string {
 	return digits
 }
 
-// FormatRate formats a number of messages per second.
+// FormatRate formats a number per second, without a unit. A negative rate is unknown.
 func FormatRate(rate float64) string {
 	switch {
 	case rate < 0:
 		return "not known"
 	case rate > 0 && rate < 10:
-		return fmt.Sprintf("%.1f messages/s", rate)
+		return fmt.Sprintf("%.1f", rate)
 	default:
-		return WithCommas(int64(rate+0.5)) + " messages/s"
+		return WithCommas(int64(rate + 0.5))
 	}
 }
 
