@@ -20,22 +20,25 @@ type span struct {
 	Quoted bool // shown as inline code
 }
 
-// These patterns find the commands and SQL statements in an error's suggested remedy (fix), which
-// is plain text for a terminal, without markup. Those that cut the text search its quote.Mask.
+// commandNames are the first words of kafkasync's commands. They tell a command from a sentence
+// whose subject is kafkasync.
+const commandNames = "acknowledge|adopt|backfill|check|consume|consumer|demo|dlq|events|gap|init|member|" +
+	"pipeline|position|recover|reload|run|status|store|stores|table|version"
+
+// A fix is plain text for a terminal and for the API, with a line for each step. These patterns
+// highlight its code by the syntax of SQL and of the shell, and know no English word. Those that cut
+// the text search its quote.Mask.
 var (
-	// In a line of the remedy text, an SQL statement runs from its keyword to the end of the
-	// line. The line must end with a semicolon, or with a semicolon and an SQL comment.
-	sqlStatement = regexp.MustCompile(`(^|[:,;] (?:or )?)((?:ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`)
-	// A shell command starts at the beginning of the text or after ": ". It runs to the end of
-	// the text, or to a remark in parentheses.
-	shellCommand  = regexp.MustCompile(`(^|: )((?:kafkasync|kafka-[a-z-]+\.sh) [^(#]*?(?: # .*)?)( \(.*)?$`)
+	// SQL runs from its keyword to the end of the line, where it has a semicolon or a comment.
+	sqlStatement = regexp.MustCompile(`(?:^|[:,;] )((?:BEGIN;|ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`)
+	// A command starts a line, or follows a colon. It ends with the line or its comment, or before
+	// punctuation that no command has outside quotes.
+	shellCommand = regexp.MustCompile(`(?:^|: )((?:kafkasync (?:` + commandNames + `)|kafka-[a-z-]+\.sh)(?: [^ ]+?)*?(?: # .*)?)($|[;,.] | \()`)
+
 	quotedCommand = regexp.MustCompile("['`](kafkasync [^'`]*)['`]")
-	nextCase      = regexp.MustCompile(`; ((?:or|if|else|otherwise|then)\b)`)
 )
 
-// splitIntoSteps splits an error's suggested remedy into sentences and code blocks for the status
-// page. Each clause that starts with a word such as "or", "if" or "then" becomes its own step, and
-// so do commands and SQL statements that the user can paste.
+// splitIntoSteps splits a fix into lines of prose, and the code that an operator can paste.
 func splitIntoSteps(fix string) (all []step) {
 	paste := func(text string) {
 		if last := len(all) - 1; last >= 0 && all[last].Paste != "" {
@@ -59,36 +62,25 @@ func splitIntoSteps(fix string) (all []step) {
 
 		statement := ""
 		if at := sqlStatement.FindStringSubmatchIndex(quote.Mask(line)); at != nil {
-			line, statement = line[:at[3]], line[at[4]:]
+			line, statement = line[:at[2]], line[at[2]:]
 		}
 
-		for _, clause := range splitIntoClauses(line) {
-			masked := quote.Mask(clause)
-			at := shellCommand.FindStringSubmatchIndex(masked)
-			if at == nil || isProse(masked[at[4]:at[5]]) {
-				say(clause)
-				continue
+		for {
+			at := shellCommand.FindStringSubmatchIndex(quote.Mask(line))
+			if at == nil {
+				break
 			}
-			say(clause[:at[3]])
-			paste(clause[at[4]:at[5]])
-			say(clause[at[5]:])
+			say(line[:at[2]])
+			paste(line[at[2]:at[3]])
+			line = strings.TrimLeft(line[at[3]:], ";,. ")
 		}
+		say(line)
 
 		if statement != "" {
 			paste(statement)
 		}
 	}
 	return all
-}
-
-// splitIntoClauses splits a line before each further case.
-func splitIntoClauses(line string) (all []string) {
-	from := 0
-	for _, at := range nextCase.FindAllStringSubmatchIndex(quote.Mask(line), -1) {
-		all = append(all, line[from:at[0]])
-		from = at[2]
-	}
-	return append(all, line[from:])
 }
 
 // splitAtCommands splits a sentence at the commands that it quotes.
@@ -99,11 +91,4 @@ func splitAtCommands(sentence string) (all []span) {
 		from = at[1]
 	}
 	return append(all, span{Text: sentence[from:]})
-}
-
-// isProse reports whether text is prose, such as "kafkasync check prints the statement", rather
-// than a command.
-func isProse(text string) bool {
-	text, _, _ = strings.Cut(text, " # ")
-	return strings.Contains(text, " the ") || strings.Contains(text, ", ") || strings.Contains(text, "; ")
 }

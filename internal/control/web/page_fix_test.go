@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"html"
 	"net/http"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -32,8 +33,12 @@ func TestPage_SeparatesCodeFromProseInSuggestedRemedies(t *testing.T) {
 		{"kafkasync gap close shop 'a.b; or: c (d) # the e'", "«kafkasync gap close shop 'a.b; or: c (d) # the e'»"},
 		{"ALTER TABLE `a\nDROP TABLE b;\nc` FORCE;", "«ALTER TABLE `a\nDROP TABLE b;\nc` FORCE;»"},
 		{"correct the rule for 'a: DROP TABLE b; -- c'", "correct the rule for 'a: DROP TABLE b; -- c'|"},
-		{"kafkasync check names the tables", "kafkasync check names the tables|"},
-		{"put it back; or: kafkasync store drop a", "put it back|or:|«kafkasync store drop a»"},
+		{"wait: kafkasync retries automatically", "wait: kafkasync retries automatically|"},
+		{"kafkasync checks again", "kafkasync checks again|"},
+		{"kafkasync reload # a, b; or (c)", "«kafkasync reload # a, b; or (c)»"},
+		{"kafkasync store drop a; sonst: kafkasync reload", "«kafkasync store drop a»sonst:|«kafkasync reload»"},
+		{"BEGIN; GRANT a; COMMIT; -- b", "«BEGIN; GRANT a; COMMIT; -- b»"},
+		{"put it back; or: kafkasync store drop a", "put it back; or:|«kafkasync store drop a»"},
 		{
 			"start it: kafkasync run --node b; if it runs, see why",
 			"start it:|«kafkasync run --node b»if it runs, see why|",
@@ -49,8 +54,8 @@ func TestPage_SeparatesCodeFromProseInSuggestedRemedies(t *testing.T) {
 			"«GRANT a;\nGRANT b; -- as a superuser; or ask\n-- and 2 more»",
 		},
 		{
-			"set the password, or ALTER ROLE cdc PASSWORD '...';",
-			"set the password, or|«ALTER ROLE cdc PASSWORD '...';»",
+			"set the password; or run: ALTER ROLE cdc PASSWORD '...';",
+			"set the password; or run:|«ALTER ROLE cdc PASSWORD '...';»",
 		},
 		{
 			"add to the tables of the pipeline:\n" + touchLines,
@@ -66,6 +71,26 @@ func TestPage_SeparatesCodeFromProseInSuggestedRemedies(t *testing.T) {
 		if got := html.UnescapeString(marks.Replace(shown)); got != tt.want {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
+	}
+}
+
+func TestPage_HighlightsEveryCommand(t *testing.T) {
+	reference, err := os.ReadFile("../../../docs/reference/commands.md")
+	commands := regexp.MustCompile(`(?m)^## ([a-z ]+)$`).FindAllStringSubmatch(string(reference), -1)
+	if len(commands) == 0 {
+		t.Fatalf("got no commands and %v, want those of the reference", err)
+	}
+
+	var fix []string
+	for _, heading := range commands {
+		fix = append(fix, "kafkasync "+heading[1])
+	}
+	all := strings.Join(fix, "\n")
+	s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError("it is odd", all)}}}
+
+	got := between(t, pageAt(t, "/", &reporter{status: s}).body, "<b>To fix</b><div>", "</div>")
+	if want := "<pre><code>" + all + "</code></pre>"; got != want {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }
 

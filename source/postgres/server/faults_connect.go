@@ -60,7 +60,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 			return faults.NewRetryableFault("the URL points to a connection pooler, not to Postgres itself", fixPooler).WithKind(faultkind.Pooler)
 		}
 	case "28P01":
-		fix := "set source.postgres.password to the role's password and restart kafkasync (or update its ${file:...}), or ALTER ROLE " + role + " PASSWORD '...';"
+		fix := "set source.postgres.password to the role's password and restart kafkasync (or update its ${file:...}); or run: ALTER ROLE " + role + " PASSWORD '...';"
 		if cfg.Password == "" {
 			return faults.NewRetryableFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix).
 				WithKind(faultkind.DatabaseLogin)
