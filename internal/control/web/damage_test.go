@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/web"
 )
 
@@ -22,9 +23,9 @@ func TestDamage_AppearsInPageAndMetrics(t *testing.T) {
 		SpotChecks: &api.SpotChecks{AgeSeconds: 4, Sampled: 64, DamageFound: 2},
 	}}
 
-	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(web.StoreMetrics(func() []api.Store { return stores }))
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Stores: stores}
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(web.StoreMetrics(func() []api.Store { return diagnosistest.Status(status).Stores }))
 	url := startServer(t, web.Config{Token: "s3cret"}, &reporter{status: status}, registry)
 
 	for path, wants := range map[string][]string{

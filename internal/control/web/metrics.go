@@ -10,9 +10,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/histogram"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 // Metrics is a prometheus.Collector for the state of the node, its pipelines and its delayers. The
@@ -103,22 +104,36 @@ func (m *Metrics) collectAsLeader(out samples) {
 		}
 	}
 
+	m.collectConsumers(out)
+}
+
+func (m *Metrics) collectConsumers(out samples) {
+	var status api.Status
+	if m.Consumers != nil {
+		status.Consumers = m.Consumers()
+	}
 	if m.ExpiredConsumers != nil {
-		waiting := slicesx.WithoutFunc(m.ExpiredConsumers(), func(c api.ExpiredConsumer) bool { return c.Rebuilding })
-		out.gauge("expired_consumers", float64(len(waiting)),
+		status.ExpiredConsumers = m.ExpiredConsumers()
+	}
+
+	groupsWith := map[condition.Kind][]string{}
+	for _, c := range diagnosis.OfCluster(&status, time.Now()) {
+		groupsWith[c.Kind] = append(groupsWith[c.Kind], c.Names...)
+	}
+
+	if m.ExpiredConsumers != nil {
+		out.gauge("expired_consumers", float64(len(groupsWith[condition.Expired])),
 			"Consumer groups that have lost offsets or unread messages, and are not being rebuilt automatically. Only the leader reports it.")
 	}
 
-	if m.Consumers != nil {
-		for _, c := range m.Consumers() {
-			if utf8.ValidString(c.Group) { // any other label would fail the scrape
-				collectConsumer(out.with("consumer", c.Group), &c)
-			}
+	for _, c := range status.Consumers {
+		if utf8.ValidString(c.Group) { // any other label would fail the scrape
+			collectConsumer(out.with("consumer", c.Group), &c, slices.Contains(groupsWith[condition.LettersUnread], c.Group))
 		}
 	}
 }
 
-func collectConsumer(out samples, c *api.Consumer) {
+func collectConsumer(out samples, c *api.Consumer, lettersUnread bool) {
 	if c.LagSeconds != nil {
 		out.gauge("consumer_lag_seconds", *c.LagSeconds,
 			"Age of the oldest change that a consumer group has not handled; absent while unknown. Only the leader reports it.")
@@ -127,9 +142,7 @@ func collectConsumer(out samples, c *api.Consumer) {
 	if len(c.DeadLetters) > 0 {
 		out.gauge("consumer_open_dead_letters", float64(c.OpenDeadLetters()),
 			"Rows that a consumer group has dead-lettered, and that have neither succeeded since nor been discarded. Only the leader reports it.")
-
-		isUnread := slices.ContainsFunc(c.DeadLetters, func(d api.DeadLetters) bool { return d.Error != "" })
-		out.gauge("consumer_dead_letters_unreadable", boolToFloat(isUnread),
+		out.gauge("consumer_dead_letters_unreadable", boolToFloat(lettersUnread),
 			"1 if the leader cannot read a consumer group's dead-letter topic, otherwise 0.")
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/web"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/histogram"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
 func scrape(t *testing.T, m *web.Metrics) answer {
@@ -153,5 +154,43 @@ func TestMetrics_ScrapeFailsIfDelayMetricsHaveDuplicateLabels(t *testing.T) {
 		func() []pipeline.Snapshot { return nil }, noPipelineMetrics, twice))
 	if got.code != http.StatusInternalServerError {
 		t.Errorf("got %d, want 500: one of the two would hide the other", got.code)
+	}
+}
+
+func TestMetrics_ShowConditions(t *testing.T) {
+	for kind, metric := range map[condition.Kind]string{
+		condition.Fails: "waiting", condition.Damage: "damaged", condition.Drift: "drifting",
+	} {
+		c := condition.Condition{Kind: kind, Effect: condition.Warns}
+		if kind == condition.Fails {
+			c.Effect = condition.Blocks
+		}
+
+		registry := prometheus.NewPedanticRegistry()
+		registry.MustRegister(web.StoreMetrics(func() []api.Store {
+			return []api.Store{{Name: "ill", Conditions: condition.Set{c}}, {Name: "well"}}
+		}))
+		got := request(t, http.MethodGet, startServer(t, web.Config{}, &reporter{}, registry)+"/metrics", "").body
+
+		want := "kafkasync_store_" + metric + `{store="ill"} 1` + "\nkafkasync_store_" + metric + `{store="well"} 0`
+		if !strings.Contains(got, want) {
+			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+func TestMetrics_ShowUnreadDeadLettersOfTheirConsumerOnly(t *testing.T) {
+	m := web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return nil }, noPipelineMetrics, noDelays)
+	m.Consumers = func() []api.Consumer {
+		return []api.Consumer{
+			{Group: "ill", DeadLetters: []api.DeadLetters{{Error: "denied"}}},
+			{Group: "well", DeadLetters: []api.DeadLetters{{Open: 1}}},
+		}
+	}
+
+	const metric = "kafkasync_consumer_dead_letters_unreadable"
+	want := metric + `{consumer="ill"} 1` + "\n" + metric + `{consumer="well"} 0`
+	if got := scrape(t, m).body; !strings.Contains(got, want) {
+		t.Errorf("got %s, want %s", got, want)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -59,7 +60,7 @@ func collectStoreState(out samples, s *api.Store) {
 	drift := cmp.Or(s.Drift, &api.Drift{})
 	passes := cmp.Or(s.Reconciliation, &api.Reconciliation{AgeSeconds: -1})
 
-	out.gauge("store_waiting", boolToFloat(s.State == api.StoreWaiting),
+	out.gauge("store_waiting", boolToFloat(s.Conditions.Stopper() != nil),
 		"1 if the store is waiting for its target, the database, a store process or an operator, otherwise 0.")
 	out.gauge("store_filling", boolToFloat(s.Loading != nil), "1 during the store's initial load or a reindex, otherwise 0.")
 	out.gauge("store_processes", float64(s.Processes), "Number of 'kafkasync stores' processes that are running the store.")
@@ -79,7 +80,7 @@ func collectStoreState(out samples, s *api.Store) {
 		"Documents that the last verification found wrong and did not repair.")
 	out.counter("store_drift_total", float64(drift.Documents),
 		"Stale documents that background passes found and no change explains, since the last reindex.")
-	out.gauge("store_drifting", boolToFloat(drift.Recent),
+	out.gauge("store_drifting", boolToFloat(s.Conditions.OfKind(condition.Drift) != nil),
 		"1 from a finding of drift until the store has been clean for an hour, otherwise 0.")
 	out.gaugeIfKnown("store_pass_age_seconds", passes.AgeSeconds,
 		"Time since the start of the last complete reconciliation pass; absent before the first.")
@@ -90,7 +91,7 @@ func collectStoreState(out samples, s *api.Store) {
 }
 
 func collectStoreDamage(out samples, s *api.Store) {
-	out.gauge("store_damaged", boolToFloat(s.Damage != nil),
+	out.gauge("store_damaged", boolToFloat(s.Conditions.OfKind(condition.Damage) != nil),
 		"1 from when spot checks miss documents in the target until those are restored, otherwise 0.")
 
 	if c := s.SpotChecks; c != nil {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/control/web"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -54,7 +55,7 @@ func exampleStores() []api.Store {
 func TestStores_AppearInPageAndMetrics(t *testing.T) {
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Stores: exampleStores()}
 	registry := prometheus.NewPedanticRegistry()
-	registry.MustRegister(web.StoreMetrics(exampleStores))
+	registry.MustRegister(web.StoreMetrics(func() []api.Store { return diagnosistest.Status(status).Stores }))
 	url := startServer(t, web.Config{Token: "s3cret"}, &reporter{status: status}, registry)
 
 	page := request(t, http.MethodGet, url+"/", "Bearer s3cret").body
