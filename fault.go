@@ -69,6 +69,9 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	// SQL holds the statements in Fix (the suggested remedy) that are safe to run without an
 	// operator's decision: see Finding.SQL.
 	SQL string `json:"-"`
+	// FixToPublish is set if Fix first offers a rule that skips a table. It is the rest of Fix, so
+	// that the rules for many tables can be listed in one block.
+	FixToPublish string `json:"-"`
 }
 
 // WithKind sets the kind, and returns f.
@@ -138,6 +141,8 @@ func Flatten(err error) Fault {
 		Verbatim:  f.Verbatim,
 		Risk:      f.Risk,
 		Fix:       f.Fix,
+
+		FixToPublish: f.FixToPublish,
 	}
 	if f.Err != nil && !f.Verbatim {
 		flat.RowData = joinParts(f.RowData, f.Err.Error())

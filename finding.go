@@ -24,8 +24,11 @@ type Finding struct {
 	// SQL holds the statements in Fix (the suggested remedy) that are safe to run without an
 	// operator's decision, each ending in a semicolon. 'kafkasync init' lists them.
 	SQL string `json:"-"`
-	// Kind is that of the Fault from which the finding was made.
-	Kind FaultKind `json:"-"`
+	// Subject is the table or the topic that the finding is about, if there is exactly one.
+	Subject string `json:"-"`
+	// Kind and FixToPublish are those of the Fault from which the finding was made.
+	Kind         FaultKind `json:"-"`
+	FixToPublish string    `json:"-"`
 }
 
 // FindingOf converts an error to a Finding, the result of a server check. If the error is a Fault,
@@ -34,6 +37,6 @@ func FindingOf(id string, err error) Finding {
 	doing, fault := FaultOf(err)
 	return Finding{
 		ID: id, Severity: SeverityError, Kind: fault.Kind,
-		What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix, SQL: fault.SQL,
+		What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix, SQL: fault.SQL, FixToPublish: fault.FixToPublish,
 	}
 }

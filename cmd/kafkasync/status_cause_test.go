@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 )
 
 func TestStatus_SaysOnceWhyTablesAreNotCaptured(t *testing.T) {
@@ -17,6 +18,7 @@ func TestStatus_SaysOnceWhyTablesAreNotCaptured(t *testing.T) {
 	var tables []api.StoreTable
 	for _, table := range []string{"public.actor", "public.category", "public.language"} {
 		fault := &kafkasync.Fault{
+			Kind: faultkind.NotInPublication,
 			What: "publication p lacks " + table + ", and " + cause,
 			Fix:  "ALTER PUBLICATION p ADD TABLE " + table + ";",
 		}

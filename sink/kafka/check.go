@@ -152,13 +152,19 @@ func (a *topicAdmin) checkTopics(ctx context.Context, topics []Topic, brokers in
 	refused := a.tryCreate(bounded, missing, nil, true)
 
 	for i, t := range topics {
+		var found []kafkasync.Finding
 		switch err := cmp.Or(refused[t.Name], described[i].err); {
 		case isUnknownTopic(err):
-			findings = append(findings, a.checkMissingTopic(t, err)...)
+			found = a.checkMissingTopic(t, err)
 		case err != nil:
-			findings = append(findings, kafkasync.FindingOf(finding.TopicAccess, a.explainTopicError(t.Name, err)))
+			found = append(found, kafkasync.FindingOf(finding.TopicAccess, a.explainTopicError(t.Name, err)))
 		default:
-			findings = append(findings, a.checkTopic(ctx, t, described[i].TopicDescription, settings[t.Name], brokers)...)
+			found = a.checkTopic(ctx, t, described[i].TopicDescription, settings[t.Name], brokers)
+		}
+
+		for _, f := range found {
+			f.Subject = t.Name
+			findings = append(findings, f)
 		}
 	}
 	return append(findings, a.checkTotalPartitions(len(missing), brokers)...)

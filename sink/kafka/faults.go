@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/sink"
@@ -153,6 +154,7 @@ func (a *topicAdmin) topicDeletedFault(name string, err error) error {
 func (a *topicAdmin) missingTopicFault(name string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
+		Kind:  faultkind.TopicMissing,
 		What:  fmt.Sprintf("the topic %s does not exist, and kafka.topics.create is false", name),
 		Fix:   a.formatCreateTopicCommand(name),
 		Err:   err,
@@ -162,20 +164,20 @@ func (a *topicAdmin) missingTopicFault(name string, err error) error {
 // explainTopicError turns a Kafka error about a topic into a Fault. For an unknown error code it
 // only adds the topic's name.
 func (a *topicAdmin) explainTopicError(name string, err error) error {
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, Kind: faultkind.TopicRefused, Err: err}
 	e, ok := errors.AsType[ck.Error](err)
 	if !ok || errors.As(err, new(*kafkasync.Fault)) {
 		return err
 	}
 
 	switch e.Code() {
-	case ck.ErrTopicAuthorizationFailed, ck.ErrClusterAuthorizationFailed, ck.ErrPolicyViolation:
+	case ck.ErrTopicAuthorizationFailed, ck.ErrClusterAuthorizationFailed:
+		fault.Kind = faultkind.TopicDenied
 		fault.What = fmt.Sprintf("Kafka does not allow kafkasync to use the topic %s", name)
 		fault.Fix = a.commandToGrantTopicAccess(name)
-		if e.Code() == ck.ErrPolicyViolation {
-			fault.What = fmt.Sprintf("a broker policy forbids creating the topic %s with the settings that kafkasync uses", name)
-			fault.Fix = a.formatCreateTopicCommand(name)
-		}
+	case ck.ErrPolicyViolation:
+		fault.What = fmt.Sprintf("a broker policy forbids creating the topic %s with the settings that kafkasync uses", name)
+		fault.Fix = a.formatCreateTopicCommand(name)
 	case ck.ErrInvalidReplicationFactor:
 		fault.What = fmt.Sprintf("the topic %s cannot be created with the brokers' default number of replicas", name)
 		if replicas := a.cfg.Topics.Replication; replicas > 0 {
@@ -191,6 +193,7 @@ func (a *topicAdmin) explainTopicError(name string, err error) error {
 		fault.Fix = "correct kafka.topics.partitions or kafka.topics.config in the config file"
 	case ck.ErrTopicException, ck.ErrInvalidArg:
 		fault.Class = kafkasync.Stop
+		fault.Kind = "" // each name has its own mistake
 		fault.What = fmt.Sprintf("%q is not a valid topic name", name)
 		fault.Fix = "set a valid topic name in the table rule"
 	default:

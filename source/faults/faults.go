@@ -112,8 +112,9 @@ func DatabaseKindChangedFault(configuredKind, position string) *kafkasync.Fault 
 }
 
 // Fix is a remedy that is suggested to the operator. Text is the whole advice. SQL is only the
-// statements in Text, which `kafkasync init` lists: see kafkasync.Finding.SQL.
-type Fix struct{ Text, SQL string }
+// statements in Text, which `kafkasync init` lists: see kafkasync.Finding.SQL. For ToPublish, see
+// kafkasync.Fault.FixToPublish.
+type Fix struct{ Text, SQL, ToPublish string }
 
 // SQLFix returns a suggested remedy that consists of SQL statements, followed by a remark.
 func SQLFix(sql, remark string) Fix { return Fix{Text: sql + remark, SQL: sql} }
@@ -124,5 +125,5 @@ func (f Fix) Append(text string) Fix { return Fix{Text: f.Text + text, SQL: f.SQ
 // ToRetryableFault returns a Fault of class Wait (retried until the cause is removed) that suggests
 // f as the remedy.
 func (f Fix) ToRetryableFault(what string) *kafkasync.Fault {
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: f.Text, SQL: f.SQL}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: f.Text, SQL: f.SQL, FixToPublish: f.ToPublish}
 }

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -22,16 +23,11 @@ const orPublish = "\nor, to publish a table: "
 
 // AdviseSkipping returns the fix for a table that cannot be published as it is. toPublish says what
 // the table needs. If nobody has asked for the table by name, a rule that skips it comes first.
-func AdviseSkipping(rules source.TableRules, table, toPublish string) string {
+func AdviseSkipping(rules source.TableRules, table, toPublish string) Fix {
 	if !rules.IsCapturedOnlyByWildcard(table) {
-		return toPublish
+		return Fix{Text: toPublish}
 	}
-	return skipRules([]string{table}) + orPublish + toPublish
-}
-
-// CutSkipping returns a table's fix without the rule of AdviseSkipping, and whether it had one.
-func CutSkipping(table, fix string) (toPublish string, found bool) {
-	return strings.CutPrefix(fix, skipRules([]string{table})+orPublish)
+	return Fix{Text: skipRules([]string{table}) + orPublish + toPublish, ToPublish: toPublish}
 }
 
 func skipRules(tables []string) string {
@@ -48,8 +44,9 @@ func skipRules(tables []string) string {
 
 // Cause holds the fixes of the tables that have the same problem.
 type Cause struct {
-	Tables, Fixes []string // in the same order
-	MaxFixes      int
+	Tables   []string
+	Fixes    []Fix // in the order of Tables
+	MaxFixes int
 }
 
 // MergeFixes returns one fix for each cause. The rules that skip tables form one block, in the fix
@@ -62,8 +59,8 @@ func MergeFixes(causes []Cause, more string) []string {
 	for i, c := range causes {
 		fixes := make([]string, len(c.Fixes))
 		for j, fix := range c.Fixes {
-			var skips bool
-			if fixes[j], skips = CutSkipping(c.Tables[j], fix); skips {
+			fixes[j] = cmp.Or(fix.ToPublish, fix.Text)
+			if fix.ToPublish != "" {
 				skipped = append(skipped, c.Tables[j])
 				skipping = slicesx.AppendNew(skipping, i)
 			}

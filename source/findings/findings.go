@@ -20,34 +20,59 @@ import (
 // List holds the findings of one run of the checks. The zero List is empty.
 type List struct{ problems, passed []kafkasync.Finding }
 
+// Table marks the argument of a finding's format that is the finding's Subject.
+type Table string
+
 // All returns the problems in the order in which they were found, then the passed checks.
 func (l *List) All() []kafkasync.Finding { return append(slices.Clone(l.problems), l.passed...) }
 
 // Errorf reports a problem that keeps a pipeline from starting, or would lose changes.
 func (l *List) Errorf(id, why, fix, what string, args ...any) {
-	l.report(id, kafkasync.SeverityError, why, faults.Fix{Text: fix}, fmt.Sprintf(what, args...))
+	l.report(id, kafkasync.SeverityError, why, faults.Fix{Text: fix}, what, args)
 }
 
 // Warnf reports a problem that lets the pipeline run, but would cause avoidable harm during a later
 // outage or failover. An example is a short binlog retention.
 func (l *List) Warnf(id, why, fix, what string, args ...any) {
-	l.report(id, kafkasync.SeverityWarning, why, faults.Fix{Text: fix}, fmt.Sprintf(what, args...))
+	l.report(id, kafkasync.SeverityWarning, why, faults.Fix{Text: fix}, what, args)
 }
 
 // ErrorWithSQLFixf is Errorf for a suggested remedy that contains SQL statements.
 func (l *List) ErrorWithSQLFixf(id, why string, fix faults.Fix, what string, args ...any) {
-	l.report(id, kafkasync.SeverityError, why, fix, fmt.Sprintf(what, args...))
+	l.report(id, kafkasync.SeverityError, why, fix, what, args)
 }
 
 // WarnWithSQLFixf is Warnf for a suggested remedy that contains SQL statements.
 func (l *List) WarnWithSQLFixf(id, why string, fix faults.Fix, what string, args ...any) {
-	l.report(id, kafkasync.SeverityWarning, why, fix, fmt.Sprintf(what, args...))
+	l.report(id, kafkasync.SeverityWarning, why, fix, what, args)
 }
 
-// report adds a problem, and removes an earlier report that the same check has passed.
-func (l *List) report(id string, severity kafkasync.Severity, why string, fix faults.Fix, what string) {
-	l.passed = slices.DeleteFunc(l.passed, func(f kafkasync.Finding) bool { return f.ID == id })
-	l.problems = append(l.problems, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix.Text, SQL: fix.SQL})
+// WarnOfFault reports a table's fault as a warning, with the consequence why.
+func (l *List) WarnOfFault(id, table, why string, fault *kafkasync.Fault) {
+	l.add(kafkasync.Finding{
+		ID: id, Severity: kafkasync.SeverityWarning, Subject: table, Kind: fault.Kind,
+		What: fault.What, Why: why, Fix: fault.Fix,
+	})
+}
+
+func (l *List) report(id string, severity kafkasync.Severity, why string, fix faults.Fix, what string, args []any) {
+	l.add(newFinding(id, severity, why, fix, what, args))
+}
+
+// add adds a problem, and removes an earlier report that the same check has passed.
+func (l *List) add(problem kafkasync.Finding) {
+	l.passed = slices.DeleteFunc(l.passed, func(f kafkasync.Finding) bool { return f.ID == problem.ID })
+	l.problems = append(l.problems, problem)
+}
+
+func newFinding(id string, severity kafkasync.Severity, why string, fix faults.Fix, what string, args []any) kafkasync.Finding {
+	f := kafkasync.Finding{ID: id, Severity: severity, What: fmt.Sprintf(what, args...), Why: why, Fix: fix.Text, SQL: fix.SQL}
+	for _, arg := range args {
+		if table, ok := arg.(Table); ok {
+			f.Subject = string(table)
+		}
+	}
+	return f
 }
 
 // Okf reports that a check has passed. It does nothing if the check has reported a problem. It also
@@ -63,7 +88,7 @@ func (l *List) Okf(id, what string, args ...any) {
 // has reported a problem.
 func (l *List) Hintf(id, why, fix, what string, args ...any) {
 	if !l.HasProblem(id) {
-		l.passed = append(l.passed, kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: fmt.Sprintf(what, args...), Why: why, Fix: fix})
+		l.passed = append(l.passed, newFinding(id, kafkasync.SeverityOK, why, faults.Fix{Text: fix}, what, args))
 	}
 }
 
@@ -76,22 +101,28 @@ func (l *List) HasProblem(ids ...string) bool {
 // the check could not run. A Fault means that the pipeline would not start. The callback fills in
 // the placeholders in the Fault's suggested remedy.
 func (l *List) ReportFailure(id string, err error, fillPlaceholders func(fix string) string) {
-	var kind kafkasync.FaultKind
-	what, why, fix := err.Error(), "", faults.Fix{Text: "run kafkasync check again"}
+	l.ReportTableFailure(id, "", err, fillPlaceholders)
+}
+
+// ReportTableFailure is ReportFailure for the check of one table.
+func (l *List) ReportTableFailure(id, table string, err error, fillPlaceholders func(fix string) string) {
+	f := kafkasync.Finding{ID: id, Severity: kafkasync.SeverityError, Subject: table, What: err.Error(), Fix: "run kafkasync check again"}
+
 	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
-		kind = fault.Kind
-		what = fault.What
-		why = cmp.Or(fault.Risk, "the pipeline does not publish all changes until this is fixed")
+		f.Kind = fault.Kind
+		f.What = fault.What
+		f.Why = cmp.Or(fault.Risk, "the pipeline does not publish all changes until this is fixed")
 		if fault.Err != nil {
-			why = fault.Err.Error()
+			f.Why = fault.Err.Error()
 		}
 		if fault.Fix != "" {
-			fix = faults.Fix{Text: fillPlaceholders(fault.Fix), SQL: fillPlaceholders(fault.SQL)}
+			f.Fix = fillPlaceholders(fault.Fix)
+			f.SQL = fillPlaceholders(fault.SQL)
+			f.FixToPublish = fault.FixToPublish
 		}
 	}
 
-	l.report(id, kafkasync.SeverityError, why, fix, what)
-	l.problems[len(l.problems)-1].Kind = kind
+	l.add(f)
 }
 
 // BackfillImpossible describes the consequence if a backfill cannot read a table.

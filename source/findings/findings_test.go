@@ -82,3 +82,22 @@ func TestJoinNames_TruncatesLongList(t *testing.T) {
 		t.Errorf("got %q, want %q", got, "t, t")
 	}
 }
+
+func TestList_SetsSubjectOfTables(t *testing.T) {
+	fault := &kafkasync.Fault{Kind: "k", What: "wrong", Fix: "skip it, or mend it", FixToPublish: "mend it"}
+
+	var l findings.List
+	l.Warnf("A1", "why", "fix", "column %s of %s is wrong", "c", findings.Table("s.a"))
+	l.Errorf("A2", "why", "fix", "%s is no table", "s.b")
+	l.WarnOfFault("A3", "s.c", "why", fault)
+	l.ReportTableFailure("A4", "s.d", fault, strings.Clone)
+	l.Hintf("A5", "why", "fix", "%s could be better", findings.Table("s.e"))
+
+	var got []string
+	for _, f := range l.All() {
+		got = append(got, fmt.Sprintf("%s/%s/%s", f.Subject, f.Kind, f.FixToPublish))
+	}
+	if want := []string{"s.a//", "//", "s.c/k/", "s.d/k/mend it", "s.e//"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

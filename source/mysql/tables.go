@@ -11,6 +11,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
@@ -250,6 +251,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, m *replication.TableMa
 		}
 		return nil, &capture.UnpublishableError{FixableInConfig: true, Err: &kafkasync.Fault{
 			Class: kafkasync.Stop,
+			Kind:  faultkind.UnreadableColumn,
 			What:  "the rows of " + name + " cannot be read",
 			Err:   err,
 			Risk:  "the table's changes",
@@ -279,7 +281,7 @@ func unknownColumnsFault(table, why string) error {
 		"the changes of "+table+" that were written before the table was altered",
 		server.AdviceToSetVariable("binlog_row_metadata = 'FULL'")+". This setting prevents the problem from recurring. "+
 			"The table's rows are resent automatically, unless backfills are disabled",
-	)}
+	).WithKind(faultkind.UnknownColumns)}
 }
 
 // markDefinitionStale makes the decoder skip the rows that refer to a definition. It is called when

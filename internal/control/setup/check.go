@@ -50,9 +50,9 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		}
 
 		ofSource := correctSlotFinding(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others)
-		findings = append(findings, aboutTables(p.Name, seen.asked, ofSource)...)
+		findings = append(findings, inPipeline(p.Name, ofSource)...)
 		findings = append(findings, inPipeline(p.Name, checkCredentials(ctx, cfg, p, seen))...)
-		findings = append(findings, aboutTables(p.Name, seen.asked, database.CheckSchemas(ctx, cfg, p, router, seen.tables))...)
+		findings = append(findings, inPipeline(p.Name, database.CheckSchemas(ctx, cfg, p, router, seen.tables))...)
 		findings = append(findings, gapFindings(running, p.Name)...)
 
 		found, err := router.Topics(seen.tables)
@@ -62,7 +62,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		wanted.add(p.Name, found)
 	}
 
-	ofKafka := aboutTopics(wanted.all, append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all, running)...))
+	ofKafka := inPipeline("", append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all, running)...))
 	return slices.Concat(findings, ofKafka, delayerFindings(running), checkStores(ctx, cfg, running), storeLagFindings(running)), nil
 }
 
@@ -206,19 +206,16 @@ type recordingRouter struct {
 	*route.Router
 
 	tables []string
-	asked  tableSet // has the tables that are not captured too
 	// withCredentialColumn lists the tables that have a wanted column with a credential's name.
 	withCredentialColumn []string
 }
 
 func newRecordingRouter(router *route.Router) *recordingRouter {
-	return &recordingRouter{Router: router, asked: tableSet{}}
+	return &recordingRouter{Router: router}
 }
 
 // Captures reports whether the pipeline's rules capture the table, and if so adds it to r.tables.
 func (r *recordingRouter) Captures(table string) bool {
-	r.asked[table] = true
-
 	captured := r.Router.Captures(table)
 	if captured {
 		r.tables = append(r.tables, table)

@@ -1,11 +1,8 @@
 package setup
 
 import (
-	"cmp"
 	"math"
-	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
@@ -19,63 +16,28 @@ const (
 	maxMergedFixes  = 3
 )
 
-// quotedName matches the name of a column or a constraint in a finding.
-var quotedName = regexp.MustCompile(`"(?:[^"\\]|\\.)*"`)
-
-// tableSet holds the names of a database's tables.
-type tableSet map[string]bool
-
-// splitFinding returns the first table that a finding's text names, and the text without the names
-// of tables, columns and constraints. A table's name may have spaces.
-func (all tableSet) splitFinding(what string) (table, cause string) {
-	var rest []string
-	for words := strings.Split(what, " "); len(words) > 0; {
-		name, n := all.nameAtStart(words)
-		if n == 0 {
-			rest = append(rest, words[0])
-		}
-
-		table = cmp.Or(table, name)
-		words = words[max(n, 1):]
-	}
-	return table, quotedName.ReplaceAllString(strings.Join(rest, " "), "")
-}
-
-// nameAtStart returns the longest name with which the words begin, and its number of words.
-func (all tableSet) nameAtStart(words []string) (name string, n int) {
-	const maxWords = 8
-
-	for n := min(len(words), maxWords); n > 0; n-- {
-		text := strings.Join(words[:n], " ")
-		for _, name := range []string{text, strings.TrimRight(text, ",:;)")} {
-			if all[name] {
-				return name, n
-			}
-		}
-	}
-	return "", 0
-}
-
 // MergeByCause returns the findings with one for all tables or topics that have the same problem.
 // It takes the place of the first of them. If abridged, it lists only the first names and fixes.
 func MergeByCause(findings []Finding, abridged bool) []Finding {
-	type kind struct {
-		pipeline, id, cause, why string
-		severity                 kafkasync.Severity
+	type problem struct {
+		pipeline, id, why string
+		kind              kafkasync.FaultKind
+		severity          kafkasync.Severity
 	}
 
 	var groups [][]Finding
-	at := map[kind]int{}
+	at := map[problem]int{}
 	for _, f := range findings {
-		k := kind{f.Pipeline, f.ID, f.cause, f.Why, f.Severity}
-		hasPassed := f.Severity == kafkasync.SeverityOK && f.Why == ""
-
-		if i, known := at[k]; known && f.subject != "" && !hasPassed {
-			groups[i] = append(groups[i], f)
-			continue
+		// Without a consequence or a kind, the check has passed, or has failed for an unknown reason.
+		if f.Subject != "" && (f.Why != "" || f.Kind != "") {
+			same := problem{f.Pipeline, f.ID, f.Why, f.Kind, f.Severity}
+			if i, known := at[same]; known {
+				groups[i] = append(groups[i], f)
+				continue
+			}
+			at[same] = len(groups)
 		}
 
-		at[k] = len(groups)
 		groups = append(groups, []Finding{f})
 	}
 
@@ -89,7 +51,7 @@ func MergeByCause(findings []Finding, abridged bool) []Finding {
 // mergeSubjects returns the first finding of a group, with a line that lists the other subjects.
 func mergeSubjects(group []Finding, abridged bool) Finding {
 	one := group[0]
-	others := slicesx.Without(slicesx.SortedSet(subjectsOf(group)), one.subject)
+	others := slicesx.Without(slicesx.SortedSet(subjectsOf(group)), one.Subject)
 	if len(others) == 0 {
 		return one
 	}
@@ -110,7 +72,7 @@ func mergeFixes(merged []Finding, groups [][]Finding, pipeline string, abridged 
 			continue
 		}
 
-		causes[i] = faults.Cause{Tables: subjectsOf(group), Fixes: slicesx.Map(group, func(f Finding) string { return f.Fix })}
+		causes[i] = faults.Cause{Tables: subjectsOf(group), Fixes: slicesx.Map(group, fixOf)}
 		switch {
 		case !abridged:
 			causes[i].MaxFixes = math.MaxInt
@@ -128,6 +90,8 @@ func mergeFixes(merged []Finding, groups [][]Finding, pipeline string, abridged 
 	}
 }
 
+func fixOf(f Finding) faults.Fix { return faults.Fix{Text: f.Fix, ToPublish: f.FixToPublish} }
+
 func subjectsOf(group []Finding) []string {
-	return slicesx.Map(group, func(f Finding) string { return f.subject })
+	return slicesx.Map(group, func(f Finding) string { return f.Subject })
 }

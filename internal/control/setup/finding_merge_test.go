@@ -7,8 +7,8 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -18,18 +18,21 @@ func TestMergeByCause_PrintsEachCauseAndAllSkipRulesOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	tables := tableSet{}
 	var found []kafkasync.Finding
 	add := func(table string, f kafkasync.Finding) {
-		tables[table] = true
+		f.Subject = table
 		f.What = fmt.Sprintf(f.What, table)
 		found = append(found, f)
 	}
 
-	for _, table := range []string{"s.a", "s.old log", "s.named"} {
-		add(table, finding.Error("T03", "%s has no key", "why", faults.AdviseSkipping(router, table, "add a key")))
+	skippable := func(id, what string, fix faults.Fix) kafkasync.Finding {
+		return kafkasync.FindingOf(id, fix.ToRetryableFault(what).WithKind(faultkind.NoKey))
 	}
-	add("s.cache", finding.Error("P14", "%s is unlogged", "why", faults.AdviseSkipping(router, "s.cache", "log it")))
+
+	for _, table := range []string{"s.a", "s.old log", "s.named"} {
+		add(table, skippable("T03", "%s has no key", faults.AdviseSkipping(router, table, "add a key")))
+	}
+	add("s.cache", skippable("P14", "%s is unlogged", faults.AdviseSkipping(router, "s.cache", "log it")))
 
 	for i := range 10 {
 		table := fmt.Sprint("s.t", i)
@@ -42,7 +45,7 @@ func TestMergeByCause_PrintsEachCauseAndAllSkipRulesOnce(t *testing.T) {
 	found = append(found, finding.OK("P01", "fine"), finding.OK("P01", "fine too"))
 
 	var got []string
-	for _, f := range MergeByCause(aboutTables("shop", tables, found), true) {
+	for _, f := range MergeByCause(inPipeline("shop", found), true) {
 		got = append(got, f.ID+" "+f.What+"\n"+f.Fix)
 	}
 
@@ -64,16 +67,24 @@ func TestMergeByCause_PrintsEachCauseAndAllSkipRulesOnce(t *testing.T) {
 	}
 }
 
-func TestMergeByCause_MergesProblemsOfTopics(t *testing.T) {
-	var topics []kafka.Topic
-	var found []kafkasync.Finding
-	for _, name := range []string{"books", "has", "topic"} {
-		topics = append(topics, kafka.Topic{Name: name})
-		found = append(found, finding.Warning("K03", "the topic "+name+" has a single replica", "why", "add brokers"))
+func TestMergeByCause_GoesByFieldsWhateverTheWording(t *testing.T) {
+	tests := []struct {
+		name   string
+		a, b   kafkasync.Finding
+		merges bool
+	}{
+		{"one consequence", kafkasync.Finding{Why: "x", What: "one"}, kafkasync.Finding{Why: "x", What: "two"}, true},
+		{"one kind", kafkasync.Finding{Kind: "k", What: "one"}, kafkasync.Finding{Kind: "k", What: "two"}, true},
+		{"two consequences", kafkasync.Finding{Why: "x"}, kafkasync.Finding{Why: "y"}, false},
+		{"two kinds", kafkasync.Finding{Why: "x", Kind: "k"}, kafkasync.Finding{Why: "x", Kind: "l"}, false},
+		{"two checks", kafkasync.Finding{Why: "x", ID: "K02"}, kafkasync.Finding{Why: "x", ID: "K03"}, false},
+		{"unknown errors", kafkasync.Finding{What: "one"}, kafkasync.Finding{What: "two"}, false},
 	}
 
-	got := MergeByCause(aboutTopics(topics, found), true)
-	if len(got) != 1 || got[0].What != "the topic books has a single replica\nlikewise: has, topic" || got[0].Fix != "add brokers" {
-		t.Errorf("got %+v, want one finding for all topics", got)
+	for _, tt := range tests {
+		tt.a.Subject, tt.b.Subject = "books", "authors"
+		if got := MergeByCause(inPipeline("", []kafkasync.Finding{tt.a, tt.b}), true); (len(got) == 1) != tt.merges {
+			t.Errorf("%s: got %+v, want merged=%v", tt.name, got, tt.merges)
+		}
 	}
 }

@@ -18,7 +18,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // catalog holds the tables of a database.
@@ -79,7 +78,7 @@ func readCatalog(ctx context.Context, cfg *config.Config, p config.Pipeline) (ca
 	}
 
 	c := catalog{tables: slicesx.SortedSet(seen.tables), unpublishable: map[string]kafkasync.Finding{}}
-	c.markUnpublishable(aboutTables(p.Name, seen.asked, findings), router)
+	c.markUnpublishable(findings, router)
 
 	c.credentials, err = findCredentials(ctx, cfg, p, seen)
 	return c, err
@@ -102,7 +101,7 @@ func databaseCheckError(findings []kafkasync.Finding) error {
 }
 
 // markUnpublishable marks each table that, according to the findings, cannot be published.
-func (c *catalog) markUnpublishable(findings []Finding, router *route.Router) {
+func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.Router) {
 	// The IDs of the findings that make init skip a table. Other errors that name a table, such as
 	// a missing privilege, are left for the user to fix on the server.
 	ofTables := []string{
@@ -113,16 +112,16 @@ func (c *catalog) markUnpublishable(findings []Finding, router *route.Router) {
 	for _, f := range findings {
 		// A table that lacks only the statement that makes an index its key stays in the file.
 		needsOnlySQL := f.ID == finding.RuleColumns && f.SQL != ""
-		if !isError(f.Finding) || !slices.Contains(ofTables, f.ID) || needsOnlySQL || c.unpublishable[f.subject].ID != "" {
+		if !isError(f) || !slices.Contains(ofTables, f.ID) || needsOnlySQL || c.unpublishable[f.Subject].ID != "" {
 			continue
 		}
 
 		// The user did not write the table's rule; init added it temporarily to list the tables.
 		if f.Kind == faultkind.NoKey {
-			f.What = f.subject + " has no primary key"
+			f.What = f.Subject + " has no primary key"
 		}
-		f.Fix, _ = faults.CutSkipping(f.subject, f.Fix)
-		c.unpublishable[f.subject] = f.Finding
+		f.Fix = cmp.Or(f.FixToPublish, f.Fix)
+		c.unpublishable[f.Subject] = f
 	}
 
 	for _, table := range c.tables {

@@ -180,6 +180,7 @@ func (r *rule) checkColumnsExist(table string, columns, key []string, payload []
 
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
+		Kind:  faultkind.MissingColumn,
 		What:  fmt.Sprintf("%s has no column %s, which its table rule (match: %s) refers to", table, strings.Join(absent, " or "), r.Match),
 		Fix: fmt.Sprintf("correct key:, payload:, touches: or changed: in the table rule; "+
 			"the table's columns are %s", strings.Join(columns, ", ")),

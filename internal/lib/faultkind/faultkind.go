@@ -49,10 +49,42 @@ const (
 	TopicTaken kafkasync.FaultKind = "topic-taken"
 )
 
-// The faults of a table or a store.
+// The faults of a table. 'check' and the status list the tables with one kind of fault together, so
+// each headline that names a table needs a kind of its own.
 const (
 	// NoKey is for a table without a primary key, whose rule names no key either.
-	NoKey         kafkasync.FaultKind = "no-key"
+	NoKey kafkasync.FaultKind = "no-key"
+
+	NoUniqueIndex    kafkasync.FaultKind = "no-unique-index"
+	IndexNotIdentity kafkasync.FaultKind = "index-not-identity"
+	NoPartitionKey   kafkasync.FaultKind = "no-partition-key"
+	NoIdentity       kafkasync.FaultKind = "no-replica-identity"
+	NarrowIdentity   kafkasync.FaultKind = "narrow-replica-identity"
+	UpdatesFail      kafkasync.FaultKind = "updates-fail"
+	Unlogged         kafkasync.FaultKind = "unlogged"
+	Distributed      kafkasync.FaultKind = "distributed"
+	Hypertable       kafkasync.FaultKind = "hypertable"
+	NotInPublication kafkasync.FaultKind = "not-in-publication"
+	Excluded         kafkasync.FaultKind = "excluded"
+	FilteredRows     kafkasync.FaultKind = "filtered-rows"
+	FilteredColumns  kafkasync.FaultKind = "filtered-columns"
+	GeneratedColumns kafkasync.FaultKind = "generated-columns"
+	MissingColumn    kafkasync.FaultKind = "missing-column"
+	UnreadableColumn kafkasync.FaultKind = "unreadable-column"
+	UnknownColumns   kafkasync.FaultKind = "unknown-columns"
+	HiddenColumns    kafkasync.FaultKind = "hidden-columns"
+	TableDenied      kafkasync.FaultKind = "table-denied"
+)
+
+// The faults of a topic, which 'check' lists together likewise.
+const (
+	TopicMissing kafkasync.FaultKind = "topic-missing"
+	TopicDenied  kafkasync.FaultKind = "topic-denied"
+	TopicRefused kafkasync.FaultKind = "topic-refused"
+)
+
+// The faults of a store.
+const (
 	View          kafkasync.FaultKind = "view"           // a store's table is a view
 	AwaitsReindex kafkasync.FaultKind = "awaits-reindex" // the running reindex will end it
 )

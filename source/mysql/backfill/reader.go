@@ -12,6 +12,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -281,7 +282,8 @@ func (r *Reader) classifyPageReadError(ctx context.Context, p *readPlan, page so
 
 	if denied {
 		return faults.SQLFix(fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.Session.Server.User), "").
-			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.Session.Server.Login, page.Table))
+			ToRetryableFault(fmt.Sprintf("user %s is not allowed to read the rows of %s", r.Session.Server.Login, page.Table)).
+			WithKind(faultkind.TableDenied)
 	}
 
 	return server.Classify(serverErr, "reading rows of "+page.Table)

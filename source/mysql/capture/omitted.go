@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
@@ -34,10 +35,14 @@ func MissingKeyFault(sel source.Selector, table string, d source.Definition) *ka
 		return nil
 	}
 
+	fix := faults.AdviseSkipping(sel, table, "give the table such an index; "+faults.PrimaryKeyCaveat)
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
+		Kind:  faultkind.NoUniqueIndex,
 		What:  table + " has no primary key, and no unique index on NOT NULL columns",
-		Fix:   faults.AdviseSkipping(sel, table, "give the table such an index; "+faults.PrimaryKeyCaveat),
+		Fix:   fix.Text,
+
+		FixToPublish: fix.ToPublish,
 	}
 }
 

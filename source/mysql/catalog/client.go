@@ -10,6 +10,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
@@ -208,7 +209,8 @@ func (t *Table) RequireTableLevelPrivilege(ctx context.Context, c *server.Sessio
 func (t *Table) HiddenColumnsFault(user string) *kafkasync.Fault {
 	return faults.SQLFix(t.GrantSelectSQL(user), " -- or grant SELECT on each column that the primary key and the rule use").
 		ToRetryableFault(fmt.Sprintf("user %s has only column-level privileges on %s, "+
-			"which do not include all columns that the primary key and the table rule use", user, t.FullName))
+			"which do not include all columns that the primary key and the table rule use", user, t.FullName)).
+		WithKind(faultkind.HiddenColumns)
 }
 
 // GrantSelectSQL returns the statement that lets a user read the table.

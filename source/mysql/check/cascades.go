@@ -75,7 +75,7 @@ func (c *tableChecker) checkUnfollowedCascades(id string) {
 	for _, t := range c.captured {
 		if len(t.Cascades) > 0 && c.sel.PeriodicBackfillInterval(t.FullName) > 0 {
 			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", follow,
-				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.FullName)
+				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", findings.Table(t.FullName))
 			continue
 		}
 
@@ -87,7 +87,7 @@ func (c *tableChecker) checkUnfollowedCascades(id string) {
 			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
 				follow+". Otherwise set refresh: 1d in the table's rule, which resends all rows once a day"+instead,
 				"foreign key %q of %s (%s) changes rows when %s changes",
-				link.Name, t.FullName, strings.Join(link.Actions, ", "), link.Parent)
+				link.Name, findings.Table(t.FullName), strings.Join(link.Actions, ", "), link.Parent)
 		}
 	}
 
@@ -97,5 +97,5 @@ func (c *tableChecker) checkUnfollowedCascades(id string) {
 func (c *tableChecker) hintAtHiddenKeys(id string, t *catalog.Table) {
 	c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
 		t.GrantSelectSQL(c.server.User),
-		"user %s lacks the privileges to list the foreign keys of %s", c.server.User, t.FullName)
+		"user %s lacks the privileges to list the foreign keys of %s", c.server.User, findings.Table(t.FullName))
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 )
 
@@ -29,12 +30,12 @@ func (c *tableChecker) checkGeneratedColumns(t *catalog.Table, wanted []string) 
 	switch {
 	case len(key) > 0:
 		c.Errorf(finding.RowImage, "a change without its key cannot be published, so it either causes the whole table to be resent or stops the pipeline",
-			fix, what, version, strings.Join(key, ", "), t.FullName)
+			fix, what, version, strings.Join(key, ", "), findings.Table(t.FullName))
 	case len(touches) > 0:
 		c.Errorf(finding.RowImage, "kafkasync cannot identify the related rows (touches: in the rule), and resends their whole tables instead",
-			fix, what, version, strings.Join(touches, ", "), t.FullName)
+			fix, what, version, strings.Join(touches, ", "), findings.Table(t.FullName))
 	case len(generated) > 0:
 		c.Warnf(finding.RowImage, "the messages of updates and deletes lack the column",
-			fix+", or let consumers load the row", what, version, strings.Join(generated, ", "), t.FullName)
+			fix+", or let consumers load the row", what, version, strings.Join(generated, ", "), findings.Table(t.FullName))
 	}
 }

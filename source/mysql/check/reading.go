@@ -140,7 +140,7 @@ func (c *checker) checkBinlogDBFilters(ctx context.Context, captured []*catalog.
 			c.Errorf(finding.BinlogFilters, "changes to the table are not published",
 				"remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.DetectProvider().WhereToSetServerVariables(), "the server's option file")+
 					", and restart the server; or stop capturing the tables of this database",
-				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.FullName, status.Only, status.Never)
+				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", findings.Table(t.FullName), status.Only, status.Never)
 		}
 	}
 
@@ -233,9 +233,9 @@ func (c *tableChecker) checkBackfillAccess(ctx context.Context) {
 		case err == nil:
 		case errors.Is(err, source.ErrLocked):
 			c.Hintf(finding.BackfillAccess, "a backfill waits until the lock is released", "",
-				"%s is locked, for example by an ALTER TABLE, and was not checked", t.FullName)
+				"%s is locked, for example by an ALTER TABLE, and was not checked", findings.Table(t.FullName))
 		case errors.As(err, &fault) && fault.Fix != "":
-			c.Warnf(finding.BackfillAccess, findings.BackfillImpossible, fault.Fix, "%s", fault.What)
+			c.WarnOfFault(finding.BackfillAccess, t.FullName, findings.BackfillImpossible, fault)
 		default:
 			c.reportFailure(finding.BackfillAccess, err)
 		}

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,7 +86,7 @@ func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 	if i := slices.IndexFunc(c.tables, func(t *catalog.Table) bool { return t.FullName == name }); i >= 0 {
 		c.Errorf(finding.TableEngine, "the binlog contains changes of base tables only",
 			"capture the underlying tables instead, "+
-				"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].Kind))
+				"or remove the rule from the config file", "%s is a %s", findings.Table(name), strings.ToLower(c.tables[i].Kind))
 		return
 	}
 
@@ -107,23 +108,23 @@ func (c *tableChecker) checkTables() {
 		case strings.EqualFold(t.Engine, "MEMORY"):
 			c.Warnf(finding.TableEngine,
 				"a server restart empties the table, and the binlog records that only when the table is next used",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s is kept in memory (ENGINE=%s)", t.FullName, t.Engine)
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s is kept in memory (ENGINE=%s)", findings.Table(t.FullName), t.Engine)
 		case t.Engine != "" && !slices.ContainsFunc(c.transactionalEngines, func(e string) bool { return strings.EqualFold(e, t.Engine) }):
 			c.Warnf(finding.TableEngine,
 				"the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s uses the engine %s", t.FullName, t.Engine)
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.QuotedName), "%s uses the engine %s", findings.Table(t.FullName), t.Engine)
 		}
 
 		if t.Kind == "SYSTEM VERSIONED" {
 			c.Warnf(finding.SystemVersioning,
 				"each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
-				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.FullName)
+				"have consumers load rows by id (see docs/guides/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", findings.Table(t.FullName))
 		}
 
 		if t.Partitioned {
 			c.Hintf(finding.PartitionedTable,
 				"TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
-					"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.FullName)
+					"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", findings.Table(t.FullName))
 		}
 
 		if t.ColumnGrantsOnly && !c.server.VariableIs("binlog_row_metadata", "FULL") {
@@ -131,7 +132,7 @@ func (c *tableChecker) checkTables() {
 				"the binlog does not include column names, so kafkasync reads them from the table definition. "+
 					"The table is skipped unless the user has privileges on all of its columns",
 				faults.SQLFix(t.GrantSelectSQL(c.server.User), ""),
-				"user %s has only column-level privileges on %s", c.server.User, t.FullName)
+				"user %s has only column-level privileges on %s", c.server.User, findings.Table(t.FullName))
 		}
 
 		c.checkColumns(t)
@@ -165,28 +166,27 @@ func (c *tableChecker) checkColumns(t *catalog.Table) {
 
 // reportRuleError reports why a rule cannot be applied to its table.
 func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
-	what := err.Error()
-	fix := ""
-	if fault, ok := errors.AsType[*kafkasync.Fault](err); ok {
-		what = fault.What
-		fix = fault.Fix
-	}
-
+	cause, isFault := errors.AsType[*kafkasync.Fault](err)
 	keyless := capture.MissingKeyFault(c.sel, t.FullName, source.Definition{Columns: t.ColumnNames(), PrimaryKey: t.Key()})
 
 	switch {
 	case t.ColumnGrantsOnly:
-		fault := t.HiddenColumnsFault(c.server.User)
-		what = fault.What
-		fix = fault.Fix
+		cause = t.HiddenColumnsFault(c.server.User)
 	case keyless != nil:
-		what = keyless.What
-		fix = keyless.Fix
-	case fix == "":
-		fix = fmt.Sprintf("correct the rule for %s; its columns are %s", quote.Name(t.FullName), quote.Names(t.ColumnNames()))
+		cause = keyless
+	case !isFault:
+		cause = &kafkasync.Fault{What: err.Error()}
 	}
 
-	c.Errorf(finding.RuleColumns, c.consequenceOfUnpublishableTable(t, keyless == nil), fix, "%s", what)
+	correctRule := fmt.Sprintf("correct the rule for %s; its columns are %s", quote.Name(t.FullName), quote.Names(t.ColumnNames()))
+	c.ReportTableFailure(finding.RuleColumns, t.FullName, &kafkasync.Fault{
+		Kind: cause.Kind,
+		What: cause.What,
+		Risk: c.consequenceOfUnpublishableTable(t, keyless == nil),
+		Fix:  cmp.Or(cause.Fix, correctRule),
+
+		FixToPublish: cause.FixToPublish,
+	}, c.withPipelineName)
 }
 
 // consequenceOfUnpublishableTable describes what happens to a table that cannot be published.
@@ -204,7 +204,7 @@ func (c *tableChecker) checkColumnDecodable(t *catalog.Table, column *catalog.Co
 		c.Errorf(finding.CompressedColumns, c.consequenceOfUnpublishableTable(t, true),
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 				t.QuotedName, server.QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
-			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.Name, t.FullName)
+			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.Name, findings.Table(t.FullName))
 	}
 }
 
@@ -225,12 +225,12 @@ func (c *tableChecker) checkKeyColumn(t *catalog.Table, column *catalog.Column) 
 	if column.Nullable {
 		c.Errorf(finding.NullableKey, "a row without a key cannot be published",
 			"list other columns under key in the table's rule, or declare the column NOT NULL",
-			"the key column %q of %s may be NULL", column.Name, t.FullName)
+			"the key column %q of %s may be NULL", column.Name, findings.Table(t.FullName))
 	}
 
 	if t.Key() != nil && slices.ContainsFunc(t.Indexes[0].Parts, func(p catalog.IndexPart) bool { return p.Prefix && p.Column == column.Name }) {
 		c.Hintf(finding.NullableKey, "the Kafka message key contains the whole column value, not just the prefix", "",
-			"the primary key of %s contains only a prefix of column %q", t.FullName, column.Name)
+			"the primary key of %s contains only a prefix of column %q", findings.Table(t.FullName), column.Name)
 	}
 }
 
@@ -248,13 +248,13 @@ func (c *tableChecker) checkKeyEquality() {
 				c.Warnf(finding.KeyEquality,
 					"a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
 					"have consumers cast the value to FLOAT, or make the column a DOUBLE or a DECIMAL",
-					"the key column %q of %s is a float", name, t.FullName)
+					"the key column %q of %s is a float", name, findings.Table(t.FullName))
 			case !column.IsEnumOrSet() && column.IsCaseInsensitive(): // labels keep the spelling of the definition
 				c.Warnf(finding.KeyEquality,
 					"'A' and 'a' are the same key in the database, but different keys in Kafka. "+
 						"After an update that changes only the case, a consumer that loads the old key still finds the row, and keeps both",
 					"no action is needed if the case of a key never changes, as with UUIDs; otherwise have consumers compare keys case-insensitively",
-					"the key column %q of %s has a collation that is case-insensitive", name, t.FullName)
+					"the key column %q of %s has a collation that is case-insensitive", name, findings.Table(t.FullName))
 			}
 		}
 	}
@@ -300,7 +300,7 @@ func (c *tableChecker) checkRowImages() {
 				"when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 					"and resends all rows of the related tables instead",
 				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
-					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.FullName)
+					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), findings.Table(t.FullName))
 		}
 
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
@@ -309,11 +309,11 @@ func (c *tableChecker) checkRowImages() {
 		case len(lost) > 0:
 			c.ErrorWithSQLFixf(finding.RowImage, "a change without the key column cannot be published, "+
 				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
-				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.FullName)
+				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), findings.Table(t.FullName))
 		case len(lacks) > 0:
 			c.WarnWithSQLFixf(finding.RowImage,
 				"the column is missing from the message payload of deletes, and of updates that do not change the column", full,
-				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.FullName)
+				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), findings.Table(t.FullName))
 		}
 
 		ignored := slices.DeleteFunc(c.sel.IgnoredColumns(t.FullName, t.Key()), func(name string) bool { return t.Column(name) == nil })
@@ -321,7 +321,7 @@ func (c *tableChecker) checkRowImages() {
 			c.WarnWithSQLFixf(finding.RowImage,
 				"the rule's ignore list has no effect: updates that change only these columns are still published", full,
 				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
-					"only the ignored columns (%s)", image, t.FullName, strings.Join(ignored, ", "))
+					"only the ignored columns (%s)", image, findings.Table(t.FullName), strings.Join(ignored, ", "))
 		}
 
 		if partial && len(json) > 0 {
@@ -329,7 +329,7 @@ func (c *tableChecker) checkRowImages() {
 				"a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
 				c.server.AdviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
-				strings.Join(json, ", "), t.FullName, c.server.Variables["binlog_row_value_options"])
+				strings.Join(json, ", "), findings.Table(t.FullName), c.server.Variables["binlog_row_value_options"])
 		}
 	}
 
@@ -347,7 +347,7 @@ func (c *tableChecker) warnOfMissingOldValues(t *catalog.Table, omitted []string
 			"each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
 				"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
-				"which is listed under changed: in the table's rule", c.server.Variables["binlog_row_image"], strings.Join(compared, ", "), t.FullName)
+				"which is listed under changed: in the table's rule", c.server.Variables["binlog_row_image"], strings.Join(compared, ", "), findings.Table(t.FullName))
 	}
 
 	return slices.DeleteFunc(omitted, func(name string) bool { return slices.Contains(compared, name) })

@@ -55,15 +55,16 @@ func missingKeyFault(sel source.Selector, t *catalog.Table) *kafkasync.Fault {
 	what := t.Name + " has no primary key"
 	switch {
 	case x == nil:
-		return faults.NewRetryableFault(what+", and no unique index on NOT NULL columns", faults.AdviseSkipping(sel, t.Name,
+		fix := faults.AdviseSkipping(sel, t.Name,
 			"give the table such an index, and make that its replica identity (ALTER TABLE ... REPLICA IDENTITY USING INDEX ...); "+
-				faults.PrimaryKeyCaveat))
+				faults.PrimaryKeyCaveat)
+		return fix.ToRetryableFault(what + ", and no unique index on NOT NULL columns").WithKind(faultkind.NoUniqueIndex)
 	case slicesx.ContainsAll(t.IdentityColumns(), key): // another program may need REPLICA IDENTITY FULL
-		return faults.NewRetryableFault(what+", and its rule names no key", faults.AdviseSkipping(sel, t.Name,
-			fmt.Sprintf("set key: %s in a rule for %s", quote.ConfigList(key), quote.Name(t.Name)))).WithKind(faultkind.NoKey)
+		fix := faults.AdviseSkipping(sel, t.Name, fmt.Sprintf("set key: %s in a rule for %s", quote.ConfigList(key), quote.Name(t.Name)))
+		return fix.ToRetryableFault(what + ", and its rule names no key").WithKind(faultkind.NoKey)
 	case t.Kind == 'p':
-		return faults.NewRetryableFault(what+", and is partitioned", faults.AdviseSkipping(sel, t.Name,
-			"give the table a primary key, because new partitions inherit no other replica identity"))
+		fix := faults.AdviseSkipping(sel, t.Name, "give the table a primary key, because new partitions inherit no other replica identity")
+		return fix.ToRetryableFault(what + ", and is partitioned").WithKind(faultkind.NoPartitionKey)
 	}
 
 	sql := fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY USING INDEX %s;", t.QuotedName(), server.QuoteName(x.Name))
@@ -71,13 +72,14 @@ func missingKeyFault(sel source.Selector, t *catalog.Table) *kafkasync.Fault {
 	if !source.NeedsDefaultKey(sel, t.Name) {
 		remark = " " + quote.SQLComment("and set key: "+quote.ConfigList(key)+" in the table's rule")
 	}
-	return faults.SQLFix(sql, remark).ToRetryableFault(what + ", and its unique index is not its replica identity")
+	return faults.SQLFix(sql, remark).ToRetryableFault(what + ", and its unique index is not its replica identity").
+		WithKind(faultkind.IndexNotIdentity)
 }
 
 // adviseLogging returns the advice for a table that is unlogged, or has the unlogged partition h.
 func adviseLogging(sel source.Selector, t *catalog.Table, h catalog.Relation) faults.Fix {
 	if sel.IsCapturedOnlyByWildcard(t.Name) {
-		return faults.Fix{Text: faults.AdviseSkipping(sel, t.Name, "make it logged (ALTER TABLE ... SET LOGGED), which writes it to the WAL once")}
+		return faults.AdviseSkipping(sel, t.Name, "make it logged (ALTER TABLE ... SET LOGGED), which writes it to the WAL once")
 	}
 	return faults.Fix{Text: "ALTER TABLE " + h.QuotedName() + " SET LOGGED; -- writes the whole table to the WAL once; " +
 		"or set skip: true in a rule for the table"}

@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -34,7 +35,8 @@ func (pb *Publisher) faultsOfHypertables(hypertables []string) map[string]*kafka
 	for _, table := range hypertables {
 		if pb.selector.Captures(table) && pb.selector.HasConsumers(table) {
 			found[table] = &kafkasync.Fault{
-				Class: kafkasync.Wait, What: table + " is a TimescaleDB hypertable: its rows are in chunks",
+				Class: kafkasync.Wait, Kind: faultkind.Hypertable,
+				What: table + " is a TimescaleDB hypertable: its rows are in chunks",
 				Risk: "Postgres logs the changes under the names of the chunks, so the table's topic gets none",
 				Fix:  "set skip: true for " + quote.Name(table) + "; or, if a store reads the table, let no rule match it",
 			}

@@ -163,7 +163,7 @@ func (p *Publication) RequirePermissionToAddTables(missing []catalog.Table) *kaf
 	}
 	return faults.SQLFix(server.JoinStatements(addTablesSQL(p.Name, missing)), runAsOwnerNote).ToRetryableFault(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
 		"the role must own both the publication and the tables",
-		p.Name, findings.JoinNames(catalog.Names(missing))))
+		p.Name, findings.JoinNames(catalog.Names(missing)))).WithKind(faultkind.NotInPublication)
 }
 
 // CanAddTables reports whether the role may add the tables.

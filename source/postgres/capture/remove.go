@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -182,7 +183,7 @@ func (pb *Publisher) UpdatesAndDeletesFailFault(p *Publication, t *catalog.Table
 		fix = p.adviseHowToUnblockUpdates(*h)
 	}
 	return fix.ToRetryableFault(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
-		h.Name, p.Name, h.ReplicaIdentityProblem()))
+		h.Name, p.Name, h.ReplicaIdentityProblem())).WithKind(faultkind.UpdatesFail)
 }
 
 // canRemoveTableIndividually reports whether a table is in the publication by name and not through

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -96,17 +97,17 @@ func (pb *Publisher) requireNoPublicationFilters(p *Publication, found []catalog
 // TableProblems returns the reasons why a table's changes cannot be published. It does not check
 // the publication's row filters and column lists.
 func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Problem) {
-	add := func(id string, h catalog.Relation, why string, fix faults.Fix) {
+	add := func(id string, kind kafkasync.FaultKind, h catalog.Relation, why string, fix faults.Fix) {
 		what := t.Name + " cannot be published"
 		if h.OID != t.OID {
 			what += " because of its partition " + h.Name
 		}
-		found = append(found, Problem{id, fix.ToRetryableFault(what + ": " + why)})
+		found = append(found, Problem{id, fix.ToRetryableFault(what + ": " + why).WithKind(kind)})
 	}
 
 	if t.Distributed {
-		add(finding.TableKind, t.Relation, "it is a Citus table, whose changes are logged for its shards",
-			faults.Fix{Text: faults.AdviseSkipping(pb.selector, t.Name, "make it an ordinary table with Citus's undistribute_table")})
+		add(finding.TableKind, faultkind.Distributed, t.Relation, "it is a Citus table, whose changes are logged for its shards",
+			faults.AdviseSkipping(pb.selector, t.Name, "make it an ordinary table with Citus's undistribute_table"))
 		return found
 	}
 
@@ -114,14 +115,14 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 	heaps := t.LeafPartitionsOrSelf()
 	for _, h := range heaps {
 		if h.Persistence == 'u' {
-			add(finding.TableKind, h, "it is an unlogged table", adviseLogging(pb.selector, t, h))
+			add(finding.TableKind, faultkind.Unlogged, h, "it is an unlogged table", adviseLogging(pb.selector, t, h))
 		}
 
 		// The advice for a missing key covers the replica identity, but skipping a table that is
 		// published already would leave its updates failing.
 		isCovered := keyless != nil && (keyless.SQL != "" || !p.IncludesTable(t))
 		if why := h.ReplicaIdentityProblem(); why != "" && !isCovered {
-			add(finding.ReplicaIdentity, h,
+			add(finding.ReplicaIdentity, faultkind.NoIdentity, h,
 				"adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, p.adviseHowToUnblockUpdates(h))
 		}
 	}
@@ -144,12 +145,12 @@ func (pb *Publisher) TableProblems(p *Publication, t *catalog.Table) (found []Pr
 		case len(missing) > 0:
 			// Without the old values of these columns, consumers would silently keep a deleted row,
 			// or a row under its old key.
-			add(finding.IdentityKey, h, "its replica identity lacks "+strings.Join(missing, ", "),
+			add(finding.IdentityKey, faultkind.NarrowIdentity, h, "its replica identity lacks "+strings.Join(missing, ", "),
 				h.AdviseReplicaIdentity(identifying))
 		// pgoutput sends a partition's old row according to the root's replica identity. If that is
 		// FULL, columns that the partition does not log arrive as NULL.
 		case t.Identity == 'f' && slices.ContainsFunc(wanted, func(name string) bool { return !h.InReplicaIdentity(name) }):
-			add(finding.IdentityKey, h, "the partition's replica identity has fewer columns than the parent table's",
+			add(finding.IdentityKey, faultkind.NarrowIdentity, h, "the partition's replica identity has fewer columns than the parent table's",
 				h.AdviseReplicaIdentity(wanted))
 		}
 	}
@@ -173,7 +174,7 @@ func invalidTableRuleFault(t *catalog.Table, err error) *kafkasync.Fault {
 func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (found []Problem) {
 	if p.excludes(t.OID) {
 		what := fmt.Sprintf("publication %s excludes %s", p.Name, t.Name)
-		return []Problem{{finding.PublishedTables, p.adviseEndingExclusion(t).ToRetryableFault(what)}}
+		return []Problem{{finding.PublishedTables, p.adviseEndingExclusion(t).ToRetryableFault(what).WithKind(faultkind.Excluded)}}
 	}
 
 	m := p.member(t.OID)
@@ -181,7 +182,8 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 
 	if m != nil && m.Filter != "" {
 		found = append(found, Problem{finding.PublicationFilters, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
+			Class: kafkasync.Wait, Kind: faultkind.FilteredRows,
+			What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
 			Risk: "changes of other rows are not published", Fix: unfilter, SQL: unfilter,
 		}})
 	}
@@ -193,7 +195,8 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 
 	columns := strings.Join(hidden, ", ")
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("publication %s omits required columns of %s (%s)", p.Name, t.Name, columns),
+		Class: kafkasync.Wait, Kind: faultkind.FilteredColumns,
+		What: fmt.Sprintf("publication %s omits required columns of %s (%s)", p.Name, t.Name, columns),
 		Risk: "the table's messages lack part of their key or payload", Fix: unfilter, SQL: unfilter,
 	}
 	if m != nil && m.Columns != nil {
@@ -201,6 +204,7 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 	}
 
 	// There is no column list, so the omitted columns must be generated columns.
+	fault.Kind = faultkind.GeneratedColumns
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
 	fault.Fix = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", quote.Names(hidden), quote.Name(t.Name))
 	fault.SQL = ""

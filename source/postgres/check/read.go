@@ -53,7 +53,7 @@ func checkPrivilegesOnChildren(ctx context.Context, c *checker, found []catalog.
 
 		rows, err := backfill.FindRows(ctx, c.conn, c.sel, &found[i])
 		if !c.failed(finding.SelectPrivilege, err) && rows.Unreadable != nil {
-			c.Warnf(finding.SelectPrivilege, findings.BackfillImpossible, rows.Unreadable.Fix, "%s", rows.Unreadable.What)
+			c.WarnOfFault(finding.SelectPrivilege, found[i].Name, findings.BackfillImpossible, rows.Unreadable)
 		}
 	}
 }
@@ -102,8 +102,7 @@ func checkPaginationIndexes(ctx context.Context, c *checker) {
 		switch key := t.MessageKey(c.sel); {
 		case len(key) == 0: // another check (T03) reports it
 		case t.PaginationColumns(key) == nil:
-			f := t.NoUsableIndexFault(key)
-			c.Warnf(finding.KeyOrder, findings.BackfillImpossible, f.Fix, "%s", f.What)
+			c.WarnOfFault(finding.KeyOrder, t.Name, findings.BackfillImpossible, t.NoUsableIndexFault(key))
 		default:
 			checkPagesAreCheap(ctx, c, t)
 		}
@@ -121,10 +120,10 @@ func checkPagesAreCheap(ctx context.Context, c *checker, t *catalog.Table) {
 
 	switch f, err := rows.MissingIndexFault(ctx, c.conn); {
 	case server.HasSQLState(err, "55P03"):
-		c.Hintf(finding.KeyOrder, "a backfill waits until the lock is released", "", "%s is locked, and its indexes were not checked", t.Name)
+		c.Hintf(finding.KeyOrder, "a backfill waits until the lock is released", "", "%s is locked, and its indexes were not checked", findings.Table(t.Name))
 	case err != nil:
 		c.failed(finding.KeyOrder, server.Classify(err, "measuring "+t.Name))
 	case f != nil:
-		c.Warnf(finding.KeyOrder, findings.BackfillImpossible, f.Fix, "%s", f.What)
+		c.WarnOfFault(finding.KeyOrder, t.Name, findings.BackfillImpossible, f)
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -64,7 +65,7 @@ func checkTables(c *checker) {
 		}
 
 		for _, found := range append(problems, c.publisher.CheckPublicationFilters(p, t)...) {
-			c.reportFaultIfAny(found.ID, c.setFaultRisk(t, found.Fault))
+			c.reportTableFault(found.ID, t, found.Fault)
 		}
 
 		checkForeignPartitions(c, t)
@@ -79,7 +80,7 @@ func checkTables(c *checker) {
 	uncaptured := slicesx.Filter(c.tables, func(t catalog.Table) bool { return !c.sel.Captures(t.Name) })
 	for _, t := range slices.Concat(uncaptured, c.publishedPartitions) {
 		if c.isInPublication(&t) && !t.HasUsableReplicaIdentity() {
-			c.reportFaultIfAny(finding.ReplicaIdentity, c.setFaultRisk(&t, c.publisher.UpdatesAndDeletesFailFault(c.pub, &t)))
+			c.reportTableFault(finding.ReplicaIdentity, &t, c.publisher.UpdatesAndDeletesFailFault(c.pub, &t))
 		}
 	}
 
@@ -92,10 +93,10 @@ func checkTables(c *checker) {
 	c.Okf(finding.TableKind, "the tables are WAL-logged")
 }
 
-// setFaultRisk sets f.Risk, the consequence shown to the operator, which depends on
-// whether the table is already published. A table's problem does not keep the pipeline from
-// starting, as long as another table can be published.
-func (c *checker) setFaultRisk(t *catalog.Table, f *kafkasync.Fault) *kafkasync.Fault {
+// reportTableFault reports a fault with its risk, which depends on whether the table is already
+// published. A table's problem does not keep the pipeline from starting, as long as another table
+// can be published.
+func (c *checker) reportTableFault(id string, t *catalog.Table, f *kafkasync.Fault) {
 	switch {
 	case c.isInPublication(t) && !t.HasUsableReplicaIdentity():
 		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
@@ -105,7 +106,8 @@ func (c *checker) setFaultRisk(t *catalog.Table, f *kafkasync.Fault) *kafkasync.
 	default:
 		f.Risk = "the table's changes are not published until this is fixed"
 	}
-	return f
+
+	c.ReportTableFailure(id, t.Name, f, func(fix string) string { return faults.InsertPipelineName(fix, c.opts.Pipeline) })
 }
 
 // checkForeignPartitions warns about partitions that are foreign tables. The other partitions are
@@ -115,7 +117,7 @@ func checkForeignPartitions(c *checker, t *catalog.Table) {
 		if h.Kind == 'f' {
 			c.Warnf(finding.TableKind, "the partition's changes are in another server's WAL, and are not published",
 				fmt.Sprintf("ALTER TABLE %s DETACH PARTITION %s;", t.QuotedName(), h.QuotedName()),
-				"the partition %s of %s is a foreign table", h.Name, t.Name)
+				"the partition %s of %s is a foreign table", findings.Table(h.Name), t.Name)
 		}
 	}
 }
@@ -150,7 +152,7 @@ func (c *checker) isInPublication(t *catalog.Table) bool {
 func checkKeyNotNull(c *checker, t *catalog.Table) {
 	for _, a := range t.NullableColumns(t.MessageKey(c.sel)) {
 		c.Errorf(finding.IdentityKey, "a row without a key cannot be published", t.EnforceNotNullSQL(a),
-			"the key column %q of %s may be NULL", a.Name, t.Name)
+			"the key column %q of %s may be NULL", a.Name, findings.Table(t.Name))
 	}
 }
 
@@ -170,7 +172,7 @@ func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
 				"when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 					"and resends all rows of the related tables instead",
 				h.AdviseReplicaIdentity(slices.Concat(t.MessageKey(c.sel), columns)),
-				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", h.Name, strings.Join(missing, ", "))
+				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", findings.Table(h.Name), strings.Join(missing, ", "))
 		}
 	}
 }
@@ -207,7 +209,7 @@ func warnOfMissingOldRow(c *checker, t *catalog.Table, option, risk, unknown str
 	for _, h := range t.LeafPartitionsOrSelf() {
 		if h.Identity != 'f' {
 			c.WarnWithSQLFixf(finding.IgnoreOldValues, risk, h.AdviseLoggingFullOldRows(option),
-				"the WAL does not show whether an update of %s %s", h.Name, unknown)
+				"the WAL does not show whether an update of %s %s", findings.Table(h.Name), unknown)
 		}
 	}
 }
@@ -222,7 +224,7 @@ func checkPartitionedTableHasKey(c *checker, t *catalog.Table) {
 		c.Warnf(finding.ReplicaIdentity,
 			"while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
 				"of affecting zero rows",
-			"update Postgres 14 to its latest minor release", "%s has no replica identity of its own; only its partitions do", t.Name)
+			"update Postgres 14 to its latest minor release", "%s has no replica identity of its own; only its partitions do", findings.Table(t.Name))
 	}
 
 	if t.Kind == 'p' && len(t.PrimaryKey()) == 0 {
@@ -230,7 +232,7 @@ func checkPartitionedTableHasKey(c *checker, t *catalog.Table) {
 			"if a partition is created without a key, the application's UPDATEs and DELETEs on it fail for a few seconds. "+
 				"Then kafkasync removes the whole table from the publication and records a gap (missed changes)",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.QuotedName()+" (PRIMARY KEY (...)) ...",
-			"the partitioned table %s has no primary key for new partitions to inherit", t.Name)
+			"the partitioned table %s has no primary key for new partitions to inherit", findings.Table(t.Name))
 	}
 }
 
@@ -242,8 +244,7 @@ func checkHypertables(ctx context.Context, c *checker) {
 	}
 
 	for _, table := range slices.Sorted(maps.Keys(found)) {
-		fault := found[table]
-		c.Warnf(finding.TableKind, fault.Risk, fault.Fix, "%s", fault.What)
+		c.WarnOfFault(finding.TableKind, table, found[table].Risk, found[table])
 	}
 }
 

@@ -3,7 +3,6 @@ package diagnosis
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
@@ -39,7 +38,7 @@ func missingTables(s *api.Status) (found []api.Condition) {
 // uncapturedTables returns one condition for each reason why tables of a pipeline are not fully
 // published.
 func uncapturedTables(p *api.Pipeline, stores []api.Store) (found []api.Condition) {
-	groups := slicesx.GroupBy(p.Uncaptured, func(u *api.UncapturedTable) (string, bool) { return causeOfUncaptured(u), true })
+	groups := slicesx.GroupBy(p.Uncaptured, causeOfUncaptured)
 	if last := maxUncapturedCauses - 1; len(groups) > maxUncapturedCauses {
 		groups = append(groups[:last:last], slices.Concat(groups[last:]...))
 	}
@@ -75,21 +74,30 @@ func describeUncaptured(pipeline string, group []*api.UncapturedTable) api.Condi
 	c.Title = fmt.Sprintf("%s of pipeline %s are not fully published", human.Pluralize(len(group), "table"), pipeline)
 	c.Tables = tablesOf(group)
 	c.Example = "for example"
-	if !strings.Contains(c.Headline(), table) {
+	if c.Reason == "" { // the headline of a table's kind of fault names the table
 		c.Example += ": " + table
 	}
 	return c
 }
 
-// causeOfUncaptured returns a key that is equal for tables whose errors differ only in their names.
-func causeOfUncaptured(u *api.UncapturedTable) string {
-	isName := func(word string) bool { return strings.Trim(word, `,:;."()`) == u.Table }
-	return strings.Join(slices.DeleteFunc(strings.Fields(u.Text().What), isName), " ")
+// causeOfUncaptured returns a key that is equal for the tables with one kind of fault. Errors
+// without a kind must have the same headline.
+func causeOfUncaptured(u *api.UncapturedTable) (condition.Text, bool) {
+	text := u.Text()
+	if text.Reason != "" {
+		return condition.Text{Reason: text.Reason}, true
+	}
+	return condition.Text{What: text.What}, true
 }
 
 func fixesOfUncaptured(group []*api.UncapturedTable) faults.Cause {
-	texts := slicesx.Map(group, (*api.UncapturedTable).Text)
-	return faults.Cause{Tables: tablesOf(group), Fixes: fixesOf(texts), MaxFixes: faults.MaxPasted}
+	fixes := make([]faults.Fix, len(group))
+	for i, u := range group {
+		if u.Fault != nil {
+			fixes[i] = faults.Fix{Text: u.Fault.Fix, ToPublish: u.Fault.FixToPublish}
+		}
+	}
+	return faults.Cause{Tables: tablesOf(group), Fixes: fixes, MaxFixes: faults.MaxPasted}
 }
 
 func tablesOf(group []*api.UncapturedTable) []string {
