@@ -111,7 +111,8 @@ type Config struct {
 	pool     *group.Pool // nil if the consumer has its own admin clients
 	delivery group.Delivery
 
-	skipRoutine bool // see WithoutRoutineRepairs
+	skipRoutine bool   // see WithoutRoutineRepairs
+	storeGroups string // see ForStore
 }
 
 // WithPool returns a copy of c whose consumer shares the Kafka admin clients in pool instead of
@@ -125,6 +126,13 @@ func (c Config) WithPool(pool *group.Pool) Config {
 // It is for kafkasync's stores, which repair themselves by a pass.
 func (c Config) WithoutRoutineRepairs() Config {
 	c.skipRoutine = true
+	return c
+}
+
+// ForStore returns a copy of c whose faults name the keys of the config file instead of the fields
+// of Config. It is for kafkasync's stores, whose consumer groups all begin with groupPrefix.
+func (c Config) ForStore(groupPrefix string) Config {
+	c.storeGroups = groupPrefix
 	return c
 }
 

@@ -113,8 +113,8 @@ func (c Config) newKafkaGroupClient(admin group.Admin, partitions int) (*group.K
 func (c Config) badPropertiesFault(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  "librdkafka rejects the properties in Config.Kafka",
-		Fix:   "correct Config.Kafka: the property names are listed in librdkafka's CONFIGURATION.md",
+		What:  "librdkafka rejects the properties in " + c.settingNames().properties,
+		Fix:   "correct " + c.settingNames().properties + ": the property names are listed in librdkafka's CONFIGURATION.md",
 		Err:   &configError{err},
 	}
 }

@@ -302,7 +302,8 @@ func (s *Store) consumerConfig(gen *record.Generation) consumer.Config {
 		Drain:       5 * time.Second,
 		SkipForeign: true,
 		Logger:      s.cfg.Logger,
-	}
+	}.ForStore(record.GroupPrefix(s.cfg.Cluster))
+
 	if gen.Definition.Queue { // it has no passes
 		return cfg
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -19,13 +20,14 @@ type Groups interface {
 
 // KafkaGroups implements Groups for real brokers.
 type KafkaGroups struct {
-	cfg  kafka.Config
-	pool *group.Pool
+	cluster string // the name in the config file
+	cfg     kafka.Config
+	pool    *group.Pool
 }
 
 // NewKafkaGroups returns a KafkaGroups that connects on first use, and disconnects when idle.
-func NewKafkaGroups(cfg kafka.Config) KafkaGroups {
-	return KafkaGroups{cfg: cfg, pool: group.NewPool()}
+func NewKafkaGroups(cfg kafka.Config, cluster string) KafkaGroups {
+	return KafkaGroups{cfg: cfg, cluster: cluster, pool: group.NewPool()}
 }
 
 // Reset implements Groups.
@@ -37,7 +39,7 @@ func (k KafkaGroups) Reset(ctx context.Context, name, topic string, to consumer.
 		Topics:  []string{topic},
 		Name:    name,
 	}
-	return consumer.Reset(ctx, cfg.WithPool(k.pool), to)
+	return consumer.Reset(ctx, cfg.WithPool(k.pool).ForStore(record.GroupPrefix(k.cluster)), to)
 }
 
 // Delete implements Groups.

@@ -82,7 +82,7 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 		},
 		Groups:      kafka.NewGroups(cfg.Kafka),
 		Topics:      &scan.Kafka{Brokers: cfg.Kafka.Brokers, Properties: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Group: cfg.Name},
-		StoreGroups: leader.NewKafkaGroups(cfg.Kafka),
+		StoreGroups: leader.NewKafkaGroups(cfg.Kafka, cfg.Name),
 		Raft:        raftConfigOf(cfg),
 		Timing:      timingOf(cfg),
 	}

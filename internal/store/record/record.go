@@ -222,8 +222,11 @@ func (r *Record) Generation(name string) *Generation {
 // ConsumerGroupName returns the name of the consumer group that keeps one generation of a store up
 // to date. cluster is the name of the kafkasync cluster, from the config file.
 func ConsumerGroupName(cluster, store, generation string) string {
-	return cluster + "-store-" + store + "-" + generation
+	return GroupPrefix(cluster) + store + "-" + generation
 }
+
+// GroupPrefix returns how the consumer groups of all stores begin.
+func GroupPrefix(cluster string) string { return cluster + "-store-" }
 
 // IsStoreGroup reports whether a consumer group belongs to a store. It also recognizes the groups
 // of generations that were replaced long ago, because it looks only at the name.

@@ -130,7 +130,6 @@ func (rep *Reporter) gather(name string, known *record.Record, decodeErr error) 
 		InvalidConfig: rep.stores.Configured().StoresProblem != nil,
 		MayOverwrite:  rep.mayOverwrite(name, known),
 		Embedded:      rep.stores.Config.Embedded,
-		Cluster:       rep.stores.Config.Name,
 		Now:           time.Now(),
 	}
 	if known.IsPaused() {
@@ -179,7 +178,7 @@ func (rep *Reporter) addLag(f *diagnosis.Facts, status *api.Status) {
 		if gen := f.Record.Live; gen != nil && c.Group == rep.stores.Group(one.Name, gen.Name) && c.IdleSeconds > 0 {
 			one.LagSeconds = max(one.LagSeconds, c.IdleSeconds)
 		}
-		return record.IsStoreGroup(c.Group, f.Cluster, one.Name)
+		return record.IsStoreGroup(c.Group, rep.stores.Config.Name, one.Name)
 	})
 }
 

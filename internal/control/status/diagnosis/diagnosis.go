@@ -29,7 +29,6 @@ type Facts struct {
 	InvalidConfig bool   // its stores section has an error
 	MayOverwrite  bool   // an operator has allowed the takeover of another owner's target
 	Embedded      bool   // the node runs the embedded broker
-	Cluster       string // the name in the config file
 	PauseRisk     string // what a long pause costs
 
 	Now time.Time

@@ -2,13 +2,11 @@ package diagnosis
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
-	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -47,27 +45,10 @@ func (f *Facts) accept(c condition.Condition, reporter *record.Report) condition
 		c.Effect = condition.Blocks
 	}
 
-	c.Fix = f.fixForConfigFile(&c.Text)
+	if f.Embedded && c.Reason == faultkind.KafkaUnreachable {
+		c.Fix = "check the node's log for errors of the embedded broker; if the problem persists, restart the node"
+	}
 	return condition.Set{c}
-}
-
-// fixForConfigFile rewrites the advice of package consumer, which names the fields of its Go API,
-// and assumes an external Kafka.
-func (f *Facts) fixForConfigFile(t *condition.Text) string {
-	if f.Embedded && t.Reason == faultkind.KafkaUnreachable {
-		return "check the node's log for errors of the embedded broker; if the problem persists, restart the node"
-	}
-
-	// Each reindex has a group of its own, so an ACL must cover them all.
-	fix := t.Fix
-	groups := quote.Flag("--group", f.Cluster+"-store-")
-	if command, _, isACL := strings.Cut(fix, groups); isACL {
-		fix = command + groups + " --resource-pattern-type prefixed --operation Read --operation Delete"
-	}
-
-	fix = strings.ReplaceAll(fix, "Config.Brokers", "kafka.brokers")
-	fix = strings.ReplaceAll(fix, "Config.Kafka", "kafka.config")
-	return strings.ReplaceAll(fix, "Config.Topics", "the table's rule")
 }
 
 // absentProcesses says why no process reports. A new leader does not know that yet.
