@@ -96,8 +96,8 @@ func (c Config) settingNames() settingNames {
 	return settingNames{"Config.Brokers", "Config.Kafka", "Config.Topics"}
 }
 
-// groupACL returns the flags of the ACL that the consumer's group needs. Each reindex of a store has
-// a group of its own, which the leader deletes later.
+// groupACL returns the flags of the ACL that the consumer's group needs. Each reindex of a store
+// has a group of its own, which the leader deletes later.
 func (c Config) groupACL() string {
 	if c.storeGroups != "" {
 		return quote.Flag("--group", c.storeGroups) + " --resource-pattern-type prefixed --operation Read --operation Delete"

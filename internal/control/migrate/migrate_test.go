@@ -64,7 +64,7 @@ func TestPlan_CompletesBackfills(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []source.Gap{
-		{Table: "t", To: "0/3", Cause: source.CauseInitialSnapshot, Kind: source.GapInitial},
+		{Table: "t", To: "0/3", Cause: "the rows that were there at the first start", Kind: source.GapInitial},
 		{Table: "t", From: "0/4", To: "0/5", Cause: "lost"},
 	}
 	if !reflect.DeepEqual(got.Gaps, want) || got.After != "7" || got.Fault == nil || got.Fault.What != "denied" {

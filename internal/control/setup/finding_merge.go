@@ -28,7 +28,7 @@ func MergeByCause(findings []Finding, abridged bool) []Finding {
 	var groups [][]Finding
 	at := map[problem]int{}
 	for _, f := range findings {
-		// Without a consequence or a kind, the check has passed, or has failed for an unknown reason.
+		// Without a consequence or a kind, the check has passed, or its error is unknown.
 		if f.Subject != "" && (f.Why != "" || f.Kind != "") {
 			same := problem{f.Pipeline, f.ID, f.Why, f.Kind, f.Severity}
 			if i, known := at[same]; known {

@@ -26,8 +26,8 @@ const commandNames = "acknowledge|adopt|backfill|check|consume|consumer|demo|dlq
 	"pipeline|position|recover|reload|run|status|store|stores|table|version"
 
 // A fix is plain text for a terminal and for the API, with a line for each step. These patterns
-// highlight its code by the syntax of SQL and of the shell, and know no English word. Those that cut
-// the text search its quote.Mask.
+// highlight its code by the syntax of SQL and of the shell, and know no English word. Those that
+// cut the text search its quote.Mask.
 var (
 	// SQL runs from its keyword to the end of the line, where it has a semicolon or a comment.
 	sqlStatement = regexp.MustCompile(`(?:^|[:,;] )((?:BEGIN;|ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`)
