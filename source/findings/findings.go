@@ -49,18 +49,18 @@ func (l *List) WarnWithSQLFixf(id, why string, fix faults.Fix, what string, args
 
 // WarnOfFault reports a table's fault as a warning, with the consequence why.
 func (l *List) WarnOfFault(id, table, why string, fault *kafkasync.Fault) {
-	l.add(kafkasync.Finding{
+	l.Add(kafkasync.Finding{
 		ID: id, Severity: kafkasync.SeverityWarning, Subject: table, Kind: fault.Kind,
 		What: fault.What, Why: why, Fix: fault.Fix,
 	})
 }
 
 func (l *List) report(id string, severity kafkasync.Severity, why string, fix faults.Fix, what string, args []any) {
-	l.add(newFinding(id, severity, why, fix, what, args))
+	l.Add(newFinding(id, severity, why, fix, what, args))
 }
 
-// add adds a problem, and removes an earlier report that the same check has passed.
-func (l *List) add(problem kafkasync.Finding) {
+// Add adds a problem, and removes an earlier report that the same check has passed.
+func (l *List) Add(problem kafkasync.Finding) {
 	l.passed = slices.DeleteFunc(l.passed, func(f kafkasync.Finding) bool { return f.ID == problem.ID })
 	l.problems = append(l.problems, problem)
 }
@@ -122,7 +122,7 @@ func (l *List) ReportTableFailure(id, table string, err error, fillPlaceholders 
 		}
 	}
 
-	l.add(f)
+	l.Add(f)
 }
 
 // BackfillImpossible describes the consequence if a backfill cannot read a table.

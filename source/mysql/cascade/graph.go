@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -145,19 +144,19 @@ func (g *graph) withRelatives(names []string) []string {
 }
 
 // problems returns why some cascades of the component are never followed, or even unknown.
-func (p *component) problems(user string) (all []kafkasync.Fault) {
+func (p *component) problems(user string) (all []Problem) {
 	for _, t := range p.tables {
 		switch t.entry.state {
 		case hidden:
-			all = append(all, hiddenTableFault(t.name, user))
+			all = append(all, Problem{t.name, hiddenTableFault(t.name, user)})
 		case unparsed, unread:
-			all = append(all, unknownKeysFault(t))
+			all = append(all, Problem{t.name, unknownKeysFault(t)})
 		default:
 		}
 
 		for _, l := range t.parents {
 			if l.problem != "" && l.from.entry.table != nil && t.entry.table != nil {
-				all = append(all, untraceableFault(l))
+				all = append(all, Problem{Fault: untraceableFault(l)})
 			}
 		}
 	}

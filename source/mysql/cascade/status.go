@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -28,10 +29,10 @@ type Status struct {
 
 	mu          sync.Mutex
 	pool        *pool
-	insists     bool                         // see Options
-	problems    map[string][]kafkasync.Fault // by the first table of a component
-	unknownKeys map[string]bool              // likewise
-	denied      map[string]bool              // the tables whose last lookup the server has denied
+	insists     bool                 // see Options
+	problems    map[string][]Problem // by the first table of a component
+	unknownKeys map[string]bool      // likewise
+	denied      map[string]bool      // the tables whose last lookup the server has denied
 }
 
 func (s *Status) attach(p *pool, insists bool) {
@@ -40,7 +41,7 @@ func (s *Status) attach(p *pool, insists bool) {
 
 	s.pool = p
 	s.insists = insists
-	s.problems = map[string][]kafkasync.Fault{}
+	s.problems = map[string][]Problem{}
 	s.unknownKeys = map[string]bool{}
 	s.denied = map[string]bool{}
 }
@@ -112,7 +113,9 @@ func (s *Status) Report() source.Cascades {
 
 func (s *Status) firstProblems() (all []kafkasync.Fault) {
 	for _, problems := range s.problems {
-		all = append(all, problems...)
+		for _, p := range problems {
+			all = append(all, p.Fault)
+		}
 	}
 	for table := range s.denied {
 		all = append(all, hiddenTableFault(table, s.pool.server.Server.User))
@@ -125,10 +128,17 @@ func (s *Status) firstProblems() (all []kafkasync.Fault) {
 	return all[:min(len(all), maxProblems)]
 }
 
+// Problem keeps some cascades from being followed.
+type Problem struct {
+	Table string // "" if the fault is that of the server, or of one foreign key
+	Fault kafkasync.Fault
+}
+
 func hiddenTableFault(table, user string) kafkasync.Fault {
 	schema, name := source.SplitName(table)
 	return *faults.SQLFix(server.GrantSelectSQL(schema, name, user), "").
-		ToRetryableFault(fmt.Sprintf("cascades through %s cannot be followed, because user %s may not read the table", table, user))
+		ToRetryableFault(fmt.Sprintf("cascades through %s cannot be followed, because user %s may not read the table", table, user)).
+		WithKind(faultkind.TableDenied)
 }
 
 func unknownKeysFault(t *table) kafkasync.Fault {
@@ -152,7 +162,7 @@ func untraceableFault(l *link) kafkasync.Fault {
 
 // Inspect returns the tables through which cascades can reach some captured tables, and what would
 // keep a Follower from following them. It changes nothing. For insists, see Options.
-func Inspect(ctx context.Context, c *server.Session, selector source.Selector, captured []string, insists bool) (tables []string, problems []kafkasync.Fault, err error) {
+func Inspect(ctx context.Context, c *server.Session, selector source.Selector, captured []string, insists bool) (tables []string, problems []Problem, err error) {
 	all := entries{}
 	if err := all.load(ctx, c, captured, func(name string, e *entry) { all[name] = e }); err != nil {
 		return nil, nil, err
@@ -170,7 +180,7 @@ func Inspect(ctx context.Context, c *server.Session, selector source.Selector, c
 
 	g := &gate{insists: insists, server: c.Server, hasLinks: len(children) > 0}
 	if g.probeIfDue(ctx, c); g.hindrance() != nil {
-		problems = slices.Insert(problems, 0, g.hindrance().fault())
+		problems = slices.Insert(problems, 0, Problem{Fault: g.hindrance().fault()})
 	}
 
 	// Any privilege on a table shows its definition, but the lookups need SELECT.
@@ -180,7 +190,7 @@ func Inspect(ctx context.Context, c *server.Session, selector source.Selector, c
 	for _, name := range children {
 		_, err := c.QueryStrings(ctx, "reading "+name, probe(name)[0])
 		if server.IsMissingPrivilege(err) {
-			problems = append(problems, hiddenTableFault(name, c.Server.User))
+			problems = append(problems, Problem{name, hiddenTableFault(name, c.Server.User)})
 		} else if err != nil {
 			return nil, nil, err
 		}

@@ -4,8 +4,8 @@ import (
 	"context"
 	"strings"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/cascade"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
@@ -46,8 +46,13 @@ func (c *tableChecker) checkFollowedCascades(ctx context.Context, conn *server.S
 	}
 
 	for _, p := range problems {
-		c.WarnWithSQLFixf(id, "the server does not write cascaded changes to the binlog, so their tables are resent instead, and their rows arrive late",
-			faults.Fix{Text: p.Fix, SQL: p.SQL}, "%s", p.What)
+		c.Add(kafkasync.Finding{
+			ID: id, Severity: kafkasync.SeverityWarning, Subject: p.Table, Kind: p.Fault.Kind,
+			What: p.Fault.What,
+			Why:  "the server does not write cascaded changes to the binlog, so their tables are resent instead, and their rows arrive late",
+			Fix:  p.Fault.Fix,
+			SQL:  p.Fault.SQL,
+		})
 	}
 
 	if len(tables) == 0 {
