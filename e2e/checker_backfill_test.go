@@ -36,7 +36,7 @@ func (c *backfillChecker) take(m *message) {
 	}
 
 	c.sent = append(c.sent, sentRow{id, m.Seq})
-	if m.Sweep != 0 {
+	if m.Sweep != 0 && !m.Routine { // a second sweep may follow the audit of its rows
 		c.sweeps = append(c.sweeps, m.Message)
 	}
 }

@@ -91,6 +91,7 @@ func TestExamples_StayInSyncWithSourceTable(t *testing.T) {
 		f.running = w.startExample(t, f.name, 0, f.store, f.line...)
 	}
 	w.backfill(t)
+	w.awaitLastSweep(t)
 	w.backfill(t, "--for", "somebody", "--new")
 	foreign := w.awaitSweep(t, "somebody")
 	w.awaitConsumed(t, "searchindex", "python", "node", "ruby", "cache")

@@ -23,6 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
 // waitLimit is how long a test waits for a condition.
@@ -285,6 +286,25 @@ func (f *fixture) backfill(t *testing.T, flags ...string) {
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("starting a backfill: %v\n%s", err, out)
 	}
+}
+
+// awaitLastSweep waits for the second sweep of the last backfill, unless that has taken too long to
+// need one.
+func (f *fixture) awaitLastSweep(t *testing.T) {
+	t.Helper()
+	f.eventually(t, func() string {
+		var last kafkasync.Message
+		topic := tail.Options{Brokers: []string{f.brokers}, Topic: f.topic, FromBeginning: true, ToEnd: true}
+		err := tail.Run(t.Context(), topic, func(m kafkasync.Message) error {
+			if m.Sweep > last.Sweep {
+				last = m
+			}
+			return nil
+		})
+
+		isLast := last.Routine || last.Committed.Sub(time.UnixMicro(last.Sweep)) >= delay
+		return problem(err, isLast, "got no second sweep, want one")
+	})
 }
 
 // awaitSweep returns the message that ended a backfill for one consumer.

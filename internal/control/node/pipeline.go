@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/config"
@@ -88,6 +89,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Drops:           n.newDrops(neighbors, source, log),
 		DelayedTopics:   &n.delayGate,
 
+		KeepsLastPayload: keepsLastPayload(p.Rules, router),
 		NewCaughtUpCheck: source.NewCaughtUpCheck,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := loadTableSchemasForTouch(ctx, router, source); err != nil {
@@ -147,6 +149,14 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 			pipe.RequestCheckpoint()
 		},
 	}, nil
+}
+
+// keepsLastPayload returns nil if no rule has tombstones, which spares each change the question.
+func keepsLastPayload(rules []route.Rule, router *route.Router) func(table string) bool {
+	if !slices.ContainsFunc(rules, func(r route.Rule) bool { return r.Tombstones }) {
+		return nil
+	}
+	return router.KeepsLastPayload
 }
 
 // showBlockersInStatus lets a source say which session of the database it is waiting for.

@@ -70,6 +70,7 @@ type Publisher interface {
 	ReserveSequenceNumbers(ctx context.Context, n int64) (int64, error)
 	Publish(ctx context.Context, messages []kafkasync.Message, over time.Duration) error
 	ReplicationLag() time.Duration
+	// IsRowAwaitingDelayMessage asks about all rows of m's table if m has no key.
 	IsRowAwaitingDelayMessage(m *kafkasync.Message) bool
 	// PublishedInsertCount returns the number of inserts into a table that this process has
 	// published.
@@ -104,6 +105,8 @@ type Router interface {
 	TablesRepublishedByChangeTo(table string) []string
 	// HasTombstones reports whether a table's topic is compacted.
 	HasTombstones(table string) bool
+	// DelayOfConsumers returns the delay of a table's messages, or 0 if only stores read them.
+	DelayOfConsumers(table string) time.Duration
 }
 
 // Config holds the dependencies and settings of a Runner. Rate, Pacing, Again, Children,
@@ -193,7 +196,7 @@ const (
 
 // Run runs backfills until ctx ends, and then returns context.Cause(ctx).
 func (r *Runner) Run(ctx context.Context, out Publisher) error {
-	c := &copier{Config: r.cfg, out: out}
+	c := &copier{Config: r.cfg, out: out, lastRepairs: map[string]time.Time{}}
 	defer c.disconnect()
 
 	s := &schedule{
@@ -227,12 +230,16 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			c.disconnect()
 		}
 
+		if w.sendSecondSweep(ctx) {
+			lastTurn = time.Now()
+		}
+
 		b := s.pickNextBackfill(time.Now())
 		if b == nil && !w.batch.isEmpty() {
 			w.flushBatch(ctx)
 			continue
 		}
-		if b == nil {
+		if b == nil && !s.isSecondSweepDue() {
 			// A sweep that waits for the gapWatch takes a turn at each poll. If the user may open no
 			// further connection, the two would wait for each other.
 			if time.Since(lastTurn) > idleTimeout || w.gapWatch.failing.Load() {
@@ -242,8 +249,10 @@ func (r *Runner) Run(ctx context.Context, out Publisher) error {
 			continue
 		}
 
-		w.runTurnInBatch(ctx, b)
-		lastTurn = time.Now()
+		if b != nil {
+			w.runTurnInBatch(ctx, b)
+			lastTurn = time.Now()
+		}
 	}
 	return context.Cause(ctx)
 }

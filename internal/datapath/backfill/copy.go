@@ -3,11 +3,13 @@ package backfill
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -26,6 +28,8 @@ type copier struct {
 	pages   [2]pageBuffer // one is read while the other is published
 	turns   int           // since the connection was opened
 	planned plannedTables
+
+	lastRepairs map[string]time.Time // by table, when its last repair began; see mayReplicaLackChanges
 
 	tenants    tenantList
 	tenantRows source.Batch // of one tenant, on their way into a page
@@ -76,6 +80,9 @@ func (c *copier) renewConnectionIfWorn() {
 	if c.turns > maxTurnsPerConnection {
 		c.disconnect()
 		c.pages = [2]pageBuffer{}
+		maps.DeleteFunc(c.lastRepairs, func(table string, began time.Time) bool {
+			return time.Since(began) > c.Router.DelayOfConsumers(table)
+		})
 	}
 }
 
@@ -225,26 +232,53 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 	}
 
 	// Compaction could replace a change by a message that stores skip.
-	routine := bf.IsRoutine() && !c.Router.HasTombstones(bf.Table)
-	isCausedByChanges := len(bf.Gaps) > 0 || bf.Kind.CarriesChanges()
+	isSecondSweep := bf.State == Done
+	routine := (bf.IsRoutine() || isSecondSweep) && !c.Router.HasTombstones(bf.Table)
+	group := c.addresseeOfRows(bf)
+	replicaLags := c.mayReplicaLackChanges(bf)
 
 	for i := range p.messages {
 		m := &p.messages[i]
 		m.Seq = firstSeq + int64(i)
-		m.For = bf.For
+		m.For = group
 		m.Routine = routine
 		// A message with a Delay is delivered a second time after that delay, in case the consumer
 		// first loaded the row from a lagging replica. Backfilled rows skip this delay message,
 		// unless the replica may still lack a recent change. There are two such cases:
-		//   - The backfill was caused by changes (missed ones, or ones to another table), and
-		//     started less than m.Delay ago.
+		//   - The table has changes without messages of their own: see mayReplicaLackChanges.
 		//   - The row itself has changed recently, so a delay message is already pending for it.
-		followsRecentChanges := isCausedByChanges && time.Since(bf.Began) <= m.Delay
-		if !followsRecentChanges && !c.out.IsRowAwaitingDelayMessage(m) {
+		if !replicaLags(m) && !c.out.IsRowAwaitingDelayMessage(m) {
 			m.Delay = 0
 		}
 	}
 	return nil
+}
+
+// mayReplicaLackChanges returns whether a message comes within its delay of changes that have caused
+// a backfill: missed ones, or ones to another table. That may be another backfill of the table, whose
+// delay messages the later one outranks.
+func (c *copier) mayReplicaLackChanges(bf *Backfill) func(*kafkasync.Message) bool {
+	var caused time.Time
+	if len(bf.Gaps) > 0 || bf.Kind.CarriesChanges() {
+		caused = bf.Began
+	}
+
+	// An initial snapshot follows no change, and a touch has only some rows.
+	if bf.RepairsLostChanges() {
+		c.lastRepairs[bf.Table] = timex.Later(bf.Began, c.lastRepairs[bf.Table])
+	}
+	caused = timex.Later(caused, c.lastRepairs[bf.Table])
+
+	return func(m *kafkasync.Message) bool { return time.Since(caused) <= m.Delay }
+}
+
+// addresseeOfRows returns the header "for" of a backfill's rows. Those of a compacted topic have
+// none: each may become its key's only record, which no group must skip.
+func (c *copier) addresseeOfRows(bf *Backfill) string {
+	if c.Router.HasTombstones(bf.Table) {
+		return ""
+	}
+	return bf.For
 }
 
 // startPublish starts publishing a page in the background.

@@ -46,7 +46,7 @@ func (w *worker) publishIDs(ctx context.Context, b *activeBackfill) error {
 		}
 
 		m.Seq = nextSeq - 1
-		m.For = b.For
+		m.For = c.addresseeOfRows(&b.Backfill)
 		if !c.out.IsRowAwaitingDelayMessage(m) {
 			m.Delay = 0
 		}

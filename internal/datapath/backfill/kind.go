@@ -24,6 +24,9 @@ const (
 	Rebuild Kind = "rebuild"
 	// AutoRebuild is a whole table for a consumer that the leader has found to lack messages.
 	AutoRebuild Kind = "auto-rebuild"
+	// Truncate is the part of a rebuild for a dropped table. It reads no rows: package drop repeats the
+	// table's truncate for the group.
+	Truncate Kind = "truncate"
 	// Load is a whole table for a store that has no documents to lose, or the approval to lose them.
 	Load Kind = "load"
 	// Touch sends the rows that meet Backfill.Where, because a change to another table affects them.
@@ -121,6 +124,8 @@ func (k Kind) policy() policy {
 		return policy{WhyOrder, atOnce, oneGroup, withSweep, staleRows, guardedInDoubt}
 	case AutoRebuild:
 		return policy{WhyRebuild, atOnce, oneGroup, withSweep, staleRows, guarded}
+	case Truncate:
+		return policy{WhyRebuild, atOnce, oneGroup, noSweep, staleRows, unguarded}
 	case Load:
 		return policy{WhyOrder, atOnce, oneGroup, withSweep, staleRows, unguarded}
 	case Touch:

@@ -17,7 +17,7 @@ import (
 //   - unfinished automatic backfills that have nothing left to repair, counting only the missed
 //     changes for which Config.Mode starts a backfill;
 //   - periodic backfills of tables that no longer have a refresh interval;
-//   - finished backfills, except the newest;
+//   - finished backfills, except the newest, and those that owe their second sweep;
 //   - the summaries that obsoleteSummaries returns.
 //
 // 'backfill start --watch' polls once a second, so a backfill that an operator started is kept long
@@ -26,6 +26,8 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	const (
 		kept    = 20
 		watched = time.Minute
+		// A leader takes a rebuild without a record for complete, so a failure must outlast an outage.
+		failureKept = 24 * time.Hour
 	)
 
 	gaps := gapsByTable{}
@@ -38,7 +40,7 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	touched := map[string]bool{}
 	for i := range slices.Backward(view.Backfills) { // the newest first
 		bf := &view.Backfills[i]
-		if bf.Kind == Summary {
+		if bf.Kind == Summary || s.awaitsSecondSweep(bf) {
 			continue
 		}
 		if bf.State == Canceled && slices.ContainsFunc(bf.Gaps, func(g source.Gap) bool { return slices.Contains(gaps[g.Table], g) }) {
@@ -58,7 +60,8 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 			}
 
 			mayBeWatched := bf.Kind.isAwaited() && time.Since(bf.Ended) <= watched
-			isSurplus := finished > kept && !mayBeWatched
+			isFailedRebuild := bf.For != "" && bf.State != Done && time.Since(bf.Ended) <= failureKept
+			isSurplus := finished > kept && !mayBeWatched && !isFailedRebuild
 			gone = gone || isSurplus
 		}
 
@@ -85,7 +88,7 @@ func (s *schedule) isNeedless(bf *Backfill, gaps []source.Gap) bool {
 	if bf.Kind == Refresh && s.refreshEvery[bf.Table] == 0 {
 		return true
 	}
-	if bf.hasEnded() {
+	if bf.hasEnded() || bf.Kind == Truncate {
 		return false
 	}
 
@@ -105,7 +108,7 @@ func (s *schedule) obsoleteSummaries(view *View) (deletions []*write) {
 		isListed := isCaptured || s.dropped[bf.Table]
 		isNeeded := isListed && s.lastFullBackfill[bf.Table] == bf
 
-		if bf.Kind == Summary && !isNeeded {
+		if bf.Kind == Summary && !isNeeded && !s.awaitsSecondSweep(bf) {
 			deletions = append(deletions, deletionOf(*bf))
 		}
 	}

@@ -32,6 +32,9 @@ type schedule struct {
 	waiting       int               // how many backfills have an error, or have postponed their sweep
 	sendingRecent bool              // see isSendingRecentRows; as of the filling of queue
 
+	secondSweeps  []*Backfill // the complete backfills that owe one; the next first
+	sweepsPauseTo time.Time   // after one of those has failed
+
 	readiness *readiness
 
 	covered      map[string]bool          // captured tables; false if interrupted
@@ -133,7 +136,7 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
 
 	for i := range view.Backfills {
 		bf := &view.Backfills[i]
-		if bf.State == Done {
+		if bf.State == Done || bf.Kind == Truncate {
 			continue
 		}
 
@@ -157,6 +160,7 @@ func (s *schedule) reloadBackfillsFromRaft(ctx context.Context, view *View) {
 
 	s.pruneBackfills(ctx, view)
 	s.indexBackfills()
+	s.indexSecondSweeps(view)
 
 	now, later := s.gapsNeedingBackfill(s.dueGaps(view, taken), taken)
 	maps.DeleteFunc(now, func(table string, _ []source.Gap) bool { return busy[table] })

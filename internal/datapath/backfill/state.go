@@ -76,6 +76,9 @@ type Backfill struct {
 	Took  time.Duration `json:"took,omitempty"`
 	Ended time.Time     `json:"ended,omitzero"`
 
+	// SweepAgainAt is set while a complete backfill owes its second sweep.
+	SweepAgainAt time.Time `json:"sweep_again_at,omitzero"`
+
 	// CountAtStart is the table's source.RowCount when the backfill started.
 	CountAtStart int64 `json:"count_at_start,omitempty"`
 	// Withheld is set from when the delete guard asks an operator until the sweep is sent, even if
@@ -107,6 +110,7 @@ func (b *Backfill) resetProgress() {
 	b.Gaps = nil
 	b.Sent = time.Time{}
 	b.Took = 0
+	b.SweepAgainAt = time.Time{}
 	b.SetFault(nil)
 }
 
@@ -167,7 +171,7 @@ type Repository interface {
 // completionSummary returns the record that is kept of a completed backfill: its rows, its gaps and
 // its duration. The latest summary of each table is kept, but a table may have none.
 func (b *Backfill) completionSummary(ended time.Time) Backfill {
-	return Backfill{
+	summary := Backfill{
 		ID:       b.ID,
 		Revision: b.Revision,
 		Table:    b.Table,
@@ -184,6 +188,11 @@ func (b *Backfill) completionSummary(ended time.Time) Backfill {
 
 		LastRoutine: b.LastRoutine,
 	}
+
+	if b.owesSecondSweep() {
+		summary.Since, summary.SweepAgainAt = b.Since, b.SweepAgainAt
+	}
+	return summary
 }
 
 // HasResentTable reports whether the backfill has sent all rows and its sweep to all consumers.

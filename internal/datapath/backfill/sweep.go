@@ -24,6 +24,7 @@ func (w *worker) finishBackfill(ctx context.Context, b *activeBackfill) error {
 		if err := w.sweep(ctx, &b.Backfill); err != nil {
 			return fmt.Errorf("finishing the backfill of %s: %w", b.Table, err)
 		}
+		b.SweepAgainAt = w.secondSweepTime(&b.Backfill)
 	}
 
 	w.markComplete(b)
@@ -86,11 +87,20 @@ func (w *worker) sweepSmallTable(ctx context.Context, bf *Backfill, t *turn) err
 	t.sweep = []kafkasync.Message{row}
 	markAsSweep(bf, t.sweep)
 
-	if row.Delay > 0 {
+	if mustFollowSweep(bf, &row) {
 		row.Seq++
 		t.sweep = append(t.sweep, row)
 	}
 	return nil
+}
+
+// mustFollowSweep reports whether the row that has lent its id to a sweep must be sent once more.
+// There are two reasons:
+//   - The row awaits a delay message. The sweep has a higher sequence number, so consumers that
+//     compare versions will reject that message.
+//   - The row is for all groups of a compacted topic. Its last record must not be one that they skip.
+func mustFollowSweep(bf *Backfill, row *kafkasync.Message) bool {
+	return row.Delay > 0 || row.For != bf.For
 }
 
 // markAsSweep turns the messages of one row, if there are any, into a backfill's sweep.
@@ -107,6 +117,7 @@ func markAsSweep(bf *Backfill, messages []kafkasync.Message) {
 	}
 
 	messages[0].Sweep = bf.Since
+	messages[0].For = bf.For // the delete guard may not allow the sweep for other groups
 	bf.Topic = messages[0].Topic
 }
 
@@ -129,15 +140,12 @@ func (c *copier) publishSweep(ctx context.Context, bf *Backfill) error {
 		return nil
 	}
 
-	delayed := p.messages[0].Delay > 0
+	again := mustFollowSweep(bf, &p.messages[0])
 	markAsSweep(bf, p.messages)
-	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
+	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !again {
 		return err
 	}
 
-	// Publish the table's first row again, to schedule a new delay message. The row already
-	// awaits a delay message, but the sweep has just used the row's id with a higher sequence
-	// number. Consumers that compare versions will therefore reject that earlier delay message.
 	if err := c.fetchPage(ctx, bf, first, p); err != nil {
 		return err
 	}

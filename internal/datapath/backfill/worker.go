@@ -265,7 +265,7 @@ func (w *worker) startBackfill(ctx context.Context, b *activeBackfill) error {
 		gaps = w.schedule.readiness.ready[b.Table]
 	}
 
-	since, err := w.copier.out.ReserveSequenceNumbers(ctx, 1)
+	since, err := w.copier.out.ReserveSequenceNumbers(ctx, 2) // one for each sweep
 	if err != nil {
 		return fmt.Errorf("starting a backfill of %s: %w", b.Table, err)
 	}

@@ -12,12 +12,12 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// ErrReadAgain means that some rows were not published, because they may have been deleted since
-// they were read. There are three causes:
+// ErrReadAgain means that some rows were not published, because they may have been deleted or changed
+// since they were read. There are three causes:
 //   - The rows were read too long ago.
-//   - Too many rows were deleted in the meantime to track them all.
+//   - Too many rows were deleted or changed in the meantime to track them all.
 //   - A row has a recent tombstone, but cannot safely be omitted.
-var ErrReadAgain = errors.New("the backfill must reread some rows, because they may have been deleted since they were read")
+var ErrReadAgain = errors.New("the backfill must reread some rows, because they may have changed since they were read")
 
 const (
 	// partSize is how many rows of a page are published together. The whole page in one burst would
@@ -44,6 +44,7 @@ type BackfillPublisher struct {
 	skipped         *skippedRows
 	seq             *sequenceAllocator
 	tombstones      *recentTombstones
+	lastChanges     *lastChanges
 	recentlyChanged *recentlyChangedRows
 	status          *Status
 	rows            *rowCounter
@@ -68,6 +69,7 @@ func (p *Pipeline) newBackfillPublisher(
 		skipped:         stream.skipped,
 		seq:             stream.seq,
 		tombstones:      stream.tombstones,
+		lastChanges:     stream.lastChanges,
 		recentlyChanged: stream.recentlyChanged,
 		status:          p.status,
 		rows:            stream.rows,
@@ -151,6 +153,9 @@ func (p *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, mess
 	defer unlock()
 
 	messages, err = p.tombstones.dropDeletedRows(messages, time.Now())
+	if err == nil {
+		messages, err = p.lastChanges.withOvertakenChanges(messages)
+	}
 	if err != nil || len(messages) == 0 {
 		return err
 	}
@@ -216,6 +221,7 @@ func (p *BackfillPublisher) Close() error {
 
 // IsRowAwaitingDelayMessage reports whether m's row may have changed so recently that the change's
 // message has not yet been delivered a second time. That delay message follows after a few minutes.
+// If m has no key, the question is about any row of its table.
 func (p *BackfillPublisher) IsRowAwaitingDelayMessage(m *kafkasync.Message) bool {
 	return p.recentlyChanged.mayContain(m)
 }

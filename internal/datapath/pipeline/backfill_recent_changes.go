@@ -195,13 +195,17 @@ type recentlyChangedRows struct {
 	recent, older atomic.Pointer[rowSet]
 	rotatedAt     time.Time
 	longest       time.Duration // the longest delay of a message so far
+	// earlierRunsEnd is a time before which the pipeline's earlier runs have published all changes.
+	// Any row may be among those.
+	earlierRunsEnd time.Time
 }
 
 // rowSet is a bit set indexed by the hash of a row.
 type rowSet [1 << 16]atomic.Uint64
 
-func newRecentlyChangedRows() *recentlyChangedRows {
-	c := &recentlyChangedRows{seed: maphash.MakeSeed()}
+// newRecentlyChangedRows takes the run's lowest seq. No seq is below the time of its message.
+func newRecentlyChangedRows(firstSeq int64) *recentlyChangedRows {
+	c := &recentlyChangedRows{seed: maphash.MakeSeed(), earlierRunsEnd: time.UnixMicro(firstSeq)}
 	c.recent.Store(new(rowSet))
 	c.older.Store(new(rowSet))
 	return c
@@ -209,6 +213,7 @@ func newRecentlyChangedRows() *recentlyChangedRows {
 
 // add puts the row of each message into the set, if the message will be resent after a delay.
 func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
+	table := ""
 	for i := range messages {
 		delay := messages[i].Delay
 		if delay == 0 {
@@ -224,11 +229,22 @@ func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
 
 		word, bit := c.bitForRow(&messages[i])
 		c.recent.Load()[word].Or(bit)
+
+		// A message without a key stands for its table.
+		if messages[i].Table != table {
+			table = messages[i].Table
+			word, bit = c.bitForRow(&kafkasync.Message{Table: table})
+			c.recent.Load()[word].Or(bit)
+		}
 	}
 }
 
 // mayContain reports whether m's row is in the set. Hash collisions can cause false positives.
 func (c *recentlyChangedRows) mayContain(m *kafkasync.Message) bool {
+	if m.Delay > 0 && time.Since(c.earlierRunsEnd) < m.Delay {
+		return true
+	}
+
 	word, bit := c.bitForRow(m)
 	return (c.recent.Load()[word].Load()|c.older.Load()[word].Load())&bit != 0
 }

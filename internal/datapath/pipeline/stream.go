@@ -46,7 +46,8 @@ func (p *Pipeline) streamChanges(
 		delayedTopics:   newDelayedTopicRegistry(out, lease, p.cfg.DelayedTopics, topicIDs),
 		topics:          topics,
 		tombstones:      newRecentTombstones(),
-		recentlyChanged: newRecentlyChangedRows(),
+		lastChanges:     &lastChanges{isKept: p.cfg.KeepsLastPayload},
+		recentlyChanged: newRecentlyChangedRows(lease.FirstMessageSequenceNumber()),
 		touch:           touched,
 		skipped:         skipped,
 		truncates:       newTruncateLog(lease),
@@ -215,6 +216,7 @@ type publisher struct {
 	delayedTopics   *delayedTopicRegistry
 	topics          *topicMonitor
 	tombstones      *recentTombstones
+	lastChanges     *lastChanges
 	recentlyChanged *recentlyChangedRows
 	touch           *touchQueue
 	skipped         *skippedRows
@@ -285,6 +287,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	}
 	if len(p.msgs) > 0 {
 		if err := p.tombstones.recordBeforePublishing(ctx, p.msgs, began); err != nil {
+			return err
+		}
+		if err := p.lastChanges.recordBeforePublishing(ctx, p.tombstones.locked, p.msgs); err != nil {
 			return err
 		}
 		if err := p.sink.Publish(publishCtx, p.msgs); err != nil {

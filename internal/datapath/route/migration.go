@@ -2,6 +2,7 @@ package route
 
 import (
 	"slices"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -46,4 +47,18 @@ func (r *Router) NoticePolicy(table string) source.NoticePolicy {
 func (r *Router) HasTombstones(table string) bool {
 	rule := r.findRule(table)
 	return rule != nil && rule.Tombstones
+}
+
+// DelayOfConsumers returns the delay of a table's messages, or 0 if only stores read them.
+func (r *Router) DelayOfConsumers(table string) time.Duration {
+	if !r.HasConsumers(table) {
+		return 0
+	}
+	return r.findRule(table).Delay
+}
+
+// KeepsLastPayload reports whether a table's topic is compacted, and its rule lists a payload.
+func (r *Router) KeepsLastPayload(table string) bool {
+	rule := r.findRule(table)
+	return rule != nil && rule.Tombstones && len(rule.Payload) > 0
 }
