@@ -18,7 +18,7 @@ func (op *Operator) forgetConsumer(ctx context.Context, cmd api.ForgetConsumer) 
 
 	for i := range op.Pipelines {
 		for _, bf := range op.Pipelines[i].Backfills.View().Backfills {
-			if bf.Kind != backfill.AutoRebuild || bf.For != cmd.Group || bf.State == backfill.Done || bf.State == backfill.Canceled {
+			if bf.Kind.Why() != backfill.WhyRebuild || bf.For != cmd.Group || bf.State == backfill.Done || bf.State == backfill.Canceled {
 				continue
 			}
 

@@ -28,6 +28,7 @@ const (
 	MessagesDeleted    LossCause = "deleted"   // a partition's start has passed the group
 	PartitionTruncated LossCause = "truncated" // a partition's end has fallen below the group
 	BeginningDeleted   LossCause = "new"       // a new group has found the oldest messages deleted
+	SweepCompacted     LossCause = "compacted" // it has stood still before a sweep in a compacted topic
 )
 
 // UncheckedConsumers says which consumer groups could have a problem that the status does not show.

@@ -86,7 +86,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Dependents:      tracker,
 		SkipsOddRows:    heals,
 		IsTopicMixed:    neighbors.isTopicMixed,
-		Drops:           n.newDrops(neighbors, source, log),
+		Drops:           n.newDrops(neighbors, source, backfillsAfterOffsets{stored, saveOffsets}, log),
 		DelayedTopics:   &n.delayGate,
 
 		KeepsLastPayload: keepsLastPayload(p.Rules, router),

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/drop"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
@@ -38,7 +39,7 @@ func (t topicNeighbors) isTopicMixed(table string) bool {
 }
 
 // newDrops returns what truncates a pipeline's dropped tables, or nil if it can have no consumers.
-func (n *Node) newDrops(neighbors topicNeighbors, db source.NameChecker, log *slog.Logger) pipeline.Drops {
+func (n *Node) newDrops(neighbors topicNeighbors, db source.NameChecker, backfills backfill.Repository, log *slog.Logger) pipeline.Drops {
 	if n.cfg.Embedded {
 		return nil
 	}
@@ -48,6 +49,7 @@ func (n *Node) newDrops(neighbors topicNeighbors, db source.NameChecker, log *sl
 		Source:         db,
 		Gaps:           func() []source.Gap { return cluster.PipelineState(n.raft, neighbors.pipeline).Gaps },
 		OtherPipelines: neighbors.otherPipelines,
+		Backfills:      backfills,
 		Logger:         log,
 	})
 }

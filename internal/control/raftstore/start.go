@@ -30,8 +30,8 @@ func (repo *Repository) StartBackfills(ctx context.Context, tables []string, o a
 }
 
 // StartRebuild is StartBackfills for the automatic rebuild of a consumer group.
-func (repo *Repository) StartRebuild(ctx context.Context, group string, tables []string) error {
-	_, err := repo.startEach(ctx, tables, backfill.Backfill{Kind: backfill.AutoRebuild, For: group})
+func (repo *Repository) StartRebuild(ctx context.Context, kind backfill.Kind, group string, tables []string) error {
+	_, err := repo.startEach(ctx, tables, backfill.Backfill{Kind: kind, For: group})
 	return err
 }
 

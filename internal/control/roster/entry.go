@@ -38,7 +38,7 @@ type topicEntry struct {
 	LostTo int64 `json:"lost_to,omitempty"`
 
 	Rebuild      rebuildState `json:"rebuild,omitempty"`
-	RebuildSince time.Time    `json:"rebuild_since,omitzero"` // when it reached that state
+	RebuildSince time.Time    `json:"rebuild_since,omitzero"` // when it became due, unread or failed
 }
 
 func (t *topicEntry) clearLoss() {
@@ -47,9 +47,10 @@ func (t *topicEntry) clearLoss() {
 	t.Returned = time.Time{}
 }
 
-// lose records a loss, unless it continues the one that the group has not returned from.
+// lose records a loss, unless it continues the one that the group has not returned from, and
+// has no rebuild for.
 func (t *topicEntry) lose(cause api.LossCause, now time.Time) {
-	if t.Loss == cause && t.Returned.IsZero() {
+	if t.Loss == cause && t.Returned.IsZero() && t.Rebuild != rebuildSending {
 		return
 	}
 
@@ -90,6 +91,8 @@ func (t *topicEntry) observe(s *sighting, polled *kafka.GroupTopic, now time.Tim
 		t.lose(cause, now)
 	} else if deleted > t.Deleted {
 		t.lose(api.MessagesDeleted, now)
+	} else if s.sweepAtRisk[polled.Topic] && t.Loss == "" {
+		t.lose(api.SweepCompacted, now)
 	}
 	t.observeReports(polled, now)
 
@@ -101,25 +104,10 @@ func (t *topicEntry) observe(s *sighting, polled *kafka.GroupTopic, now time.Tim
 	// A resend helps only once the consumer is sure to read it.
 	hasRecovered := deleted < t.Deleted
 	isInRange := deleted == 0 && (s.active || t.Loss == api.OffsetsGone || t.Loss == api.BeginningDeleted)
-	if t.Loss != "" && (hasRecovered || isInRange) {
+	if t.Loss != "" && (hasRecovered || isInRange) && !s.sweepAtRisk[polled.Topic] {
 		t.Returned = cmp.Or(t.Returned, now)
 	}
 	t.Deleted = deleted
-
-	if !s.resending && t.isRepairedBy(s.resent[polled.Topic]) {
-		t.clearLoss()
-		if t.Rebuild != "" {
-			t.setRebuild(rebuildUnread, now)
-		}
-	}
-}
-
-// isRepairedBy reports whether the consumer is sure to read a resend that covers its loss.
-func (t *topicEntry) isRepairedBy(r resend) bool {
-	isRead := !t.Returned.IsZero() && r.began.After(t.Returned.Add(-pollSlack))
-
-	// A recreated topic takes the offsets with it. Its gap may be repaired before a poll shows that.
-	return isRead && (!r.began.Before(t.Lost) || r.repairsGap && t.Loss == api.OffsetsGone)
 }
 
 // addTopics remembers the group's new topics, as long as there is room. It returns the room left,

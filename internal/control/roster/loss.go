@@ -14,7 +14,7 @@ import (
 //     already have moved on, and may never have committed an offset for the partition.
 //   - the end has fallen below the position, because Kafka has truncated the partition.
 //
-// Compaction moves neither the start nor the end.
+// Compaction moves neither the start nor the end. It can remove a sweep, though: see isSweepAtRisk.
 
 // position is the first offset of a partition that a group may not have read.
 type position struct {

@@ -8,7 +8,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/sink/kafka"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 const noCommit = -1
@@ -34,6 +33,7 @@ func indexerGroup(running bool, partitions ...offsets) kafka.Group {
 		t.Starts[int32(i)] = p.start
 		t.Next[int32(i)] = max(p.start, p.committed)
 		t.Ends[int32(i)] = p.end
+		t.Behind += max(0, p.end-t.Next[int32(i)])
 		if p.committed != noCommit {
 			t.Committed[int32(i)] = p.committed
 			t.Done += p.committed
@@ -47,7 +47,7 @@ func (f *fixture) resend(group string, topics ...string) {
 	f.t.Helper()
 	for _, topic := range topics {
 		f.backfills = append(f.backfills, backfill.Backfill{
-			Kind: backfill.Rebuild, Topic: topic, For: group, State: backfill.Done, Began: time.Now(),
+			Kind: backfill.Rebuild, Table: topic, For: group, State: backfill.Done, Began: time.Now(),
 		})
 	}
 	f.poll(time.Minute, f.listed...)
@@ -253,16 +253,39 @@ func TestRoster_IgnoresResendThatPrecedesSkip(t *testing.T) {
 	})
 }
 
-func TestRoster_TakesRepairOfRecreatedTopicForRebuild(t *testing.T) {
+func TestRoster_ReportsGroupThatStandsStillBeforeSweepInCompactedTopic(t *testing.T) {
+	for name, tt := range map[string]struct {
+		compacted, running bool
+		sweptFor           string
+		polled             time.Duration
+		want               string
+	}{
+		"stopped":             {true, false, "", time.Minute, "indexer"},
+		"blocked for long":    {true, true, "indexer", maxSweepWait + time.Minute, "indexer"},
+		"blocked for a while": {true, true, "", maxSweepWait - time.Minute, ""},
+		"another's sweep":     {true, false, "other", time.Hour, ""},
+		"no compaction":       {false, false, "", time.Hour, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRoster(t, func(f *fixture) {
+				f.compacted = tt.compacted
+				f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 5}))
+
+				f.backfills = []backfill.Backfill{{Table: "b", For: tt.sweptFor, Kind: backfill.Rebuild, State: backfill.Done, Ended: time.Now()}}
+				f.poll(tt.polled, indexerGroup(tt.running, offsets{0, 5, 9}))
+				f.expectReport(tt.want)
+			})
+		})
+	}
+}
+
+func TestRoster_IgnoresSweepThatWasRead(t *testing.T) {
 	withRoster(t, func(f *fixture) {
+		f.compacted = true
+		f.backfills = []backfill.Backfill{{Table: "b", Kind: backfill.Summary, State: backfill.Done, Ended: time.Now()}}
 		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 5}))
 
-		gaps := []source.Gap{{Table: "public.b", Cause: "topic b was deleted and recreated"}}
-		f.backfills = []backfill.Backfill{{
-			Topic: "b", Kind: backfill.Summary, Gaps: gaps, State: backfill.Done, Began: time.Now(),
-		}}
-		f.poll(PollEvery, indexerGroup(true))
-		f.poll(PollEvery, indexerGroup(true, offsets{0, 3, 3}))
+		f.poll(time.Hour, indexerGroup(false, offsets{0, 5, 9}))
 		f.expectReport("")
 	})
 }

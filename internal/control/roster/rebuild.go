@@ -9,11 +9,16 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
-// rebuildState is the progress of the automatic rebuild of one topic for one group. Its values are
-// stored. A topic gets no other rebuild until the state is empty again, because a consumer that
+// rebuildState is the progress of the rebuild of one topic for one group. Its values are stored. A
+// topic gets no other automatic rebuild until the state is empty again, because a consumer that
 // cannot keep up with one rebuild would otherwise cause them forever.
+//
+// Only a rebuild ends a loss. Once all of its backfills are stored, it is complete when none of them
+// remains unfinished, canceled or failed. So it does not matter how soon their records are pruned.
 type rebuildState string
 
 const (
@@ -23,11 +28,22 @@ const (
 	rebuildFailed  rebuildState = "failed"  // only an operator's rebuild ends the report
 )
 
-// rebuilder sends all rows of topics to one group.
+// table is a table whose rows the consumers of a topic may hold.
+type table struct {
+	pipeline, name string
+	dropped        bool // and has had its truncate
+	automatic      bool // the config file allows an automatic rebuild
+}
+
+// rebuilder knows the tables and the backfills during one poll.
 type rebuilder interface {
-	canRebuild(topic string) bool
-	// rebuild stores the backfills that are not under way yet.
-	rebuild(ctx context.Context, group string, topics []string) error
+	tablesOf(topic string) []table
+	// rebuildsOf returns the backfills that send all of a table to one group.
+	rebuildsOf(group string, of table) []*backfill.Backfill
+	// compactedSweeps returns the backfills that have sent a sweep to a topic, if it is compacted.
+	compactedSweeps(topic string) []*backfill.Backfill
+	// rebuild stores a backfill for each table.
+	rebuild(ctx context.Context, group string, tables []table) error
 }
 
 func (t *topicEntry) setRebuild(state rebuildState, now time.Time) {
@@ -41,42 +57,83 @@ func (t *topicEntry) isRebuilding() bool {
 
 // advanceRebuild takes the step that a poll allows, after observe.
 func (t *topicEntry) advanceRebuild(s *sighting, topic string, with rebuilder, now time.Time) {
-	switch t.Rebuild {
-	case "":
-		if t.Loss == api.BeginningDeleted && !with.canRebuild(topic) { // the old rows are not wanted
-			t.clearLoss()
-		}
-		if t.needsRebuild(s, topic) && with.canRebuild(topic) {
-			t.setRebuild(rebuildDue, now)
-		}
-	case rebuildDue:
-		if !with.canRebuild(topic) {
-			t.setRebuild(rebuildFailed, now)
-		}
-	case rebuildSending:
-		if !s.resending && now.Sub(t.RebuildSince) > pollSlack { // canceled, failed or not read
-			t.setRebuild(rebuildFailed, now)
-		}
-	case rebuildUnread:
+	if t.Rebuild == "" && t.Loss == api.BeginningDeleted && !isAutomatic(with.tablesOf(topic)) { // the old rows are not wanted
+		t.clearLoss()
+	}
+
+	switch {
+	case t.Rebuild == rebuildUnread:
 		if s.progress[topic].Read.After(t.RebuildSince) {
 			t.setRebuild("", time.Time{})
 		}
-	case rebuildFailed:
-		if t.Loss == "" {
-			t.setRebuild("", time.Time{})
-		}
+	case t.Loss == "":
+		t.setRebuild("", time.Time{})
+	case t.Rebuild == rebuildSending:
+		t.awaitBackfills(s.group.Name, topic, with, now)
+	case t.Rebuild == rebuildDue: // startDueRebuilds takes the next step
+	case t.Rebuild == "" && t.wouldRead(s, topic) && isAutomatic(with.tablesOf(topic)), t.isRebuiltByHand(s.group.Name, topic, with):
+		t.setRebuild(rebuildDue, now)
 	}
 }
 
-// needsRebuild reports whether the group has lost messages, and would read new ones.
-func (t *topicEntry) needsRebuild(s *sighting, topic string) bool {
+func isAutomatic(tables []table) bool {
+	return len(tables) > 0 && slicesx.All(tables, func(t table) bool { return t.automatic })
+}
+
+// wouldRead reports whether the group would read new messages.
+func (t *topicEntry) wouldRead(s *sighting, topic string) bool {
 	// A client may commit nothing until its next message. It has chosen its offset once it has
 	// been a member for two polls.
-	isReading := s.group.Running && (!t.Returned.IsZero() || s.wasRunning)
+	return s.group.Running && (!t.Returned.IsZero() || s.wasRunning) && !s.sweepAtRisk[topic]
+}
 
-	// A recreated topic takes the offsets with it, and the repair of that gap serves all groups.
-	awaitsRepair := t.Loss == api.OffsetsGone && s.repairing[topic]
-	return t.Loss != "" && isReading && !awaitsRepair
+// isRebuiltByHand reports whether an operator has started a rebuild of all tables that exist.
+func (t *topicEntry) isRebuiltByHand(group, topic string, with rebuilder) bool {
+	if t.Returned.IsZero() {
+		return false
+	}
+
+	exists := func(of table) bool { return !of.dropped }
+	return slices.ContainsFunc(with.tablesOf(topic), exists) && !slices.ContainsFunc(t.owedTables(group, topic, with), exists)
+}
+
+// owedTables returns the tables that no backfill makes up for yet.
+func (t *topicEntry) owedTables(group, topic string, with rebuilder) []table {
+	coversLoss := func(b *backfill.Backfill) bool {
+		// A poll sees the group's return some time after the operator does.
+		isRead := !b.Began.Before(t.Lost) && b.Began.After(t.Returned.Add(-pollSlack))
+		return !hasEndedEarly(b) && (b.Began.IsZero() || isRead)
+	}
+
+	return slicesx.WithoutFunc(with.tablesOf(topic), func(of table) bool {
+		return slices.ContainsFunc(with.rebuildsOf(group, of), coversLoss)
+	})
+}
+
+func hasEndedEarly(b *backfill.Backfill) bool {
+	return b.State == backfill.Canceled || b.State == backfill.Failed
+}
+
+// awaitBackfills ends the loss once its rebuild is in Kafka.
+func (t *topicEntry) awaitBackfills(group, topic string, with rebuilder, now time.Time) {
+	var isUnfinished, isBroken bool
+	for _, of := range with.tablesOf(topic) {
+		for _, b := range with.rebuildsOf(group, of) {
+			isUnfinished = isUnfinished || b.State == backfill.Running || b.State == backfill.Paused
+			isBroken = isBroken || hasEndedEarly(b) && !b.Ended.Before(t.RebuildSince)
+		}
+	}
+
+	switch {
+	case isBroken:
+		t.setRebuild(rebuildFailed, now)
+	case isUnfinished:
+	case !t.Returned.IsZero():
+		t.clearLoss()
+		t.setRebuild(rebuildUnread, now)
+	case now.Sub(t.RebuildSince) > pollSlack: // the group does not read
+		t.setRebuild(rebuildFailed, now)
+	}
 }
 
 // dueTopics returns the topics whose backfills must be stored, sorted by name.
@@ -109,14 +166,19 @@ func (r *Roster) startRebuild(ctx context.Context, name string, e entry, with re
 		return nil
 	}
 
-	if err := with.rebuild(ctx, name, topics); err != nil {
+	var owed []table
+	for _, topic := range topics {
+		owed = append(owed, new(e.Topics[topic]).owedTables(name, topic, with)...)
+	}
+
+	if err := with.rebuild(ctx, name, owed); err != nil {
 		return err
 	}
 	r.log.InfoContext(ctx, "resending all rows to a consumer group that lacks messages", "consumer", name, "topics", len(topics))
 
 	for _, topic := range topics {
 		t := e.Topics[topic]
-		t.setRebuild(rebuildSending, time.Now().UTC().Truncate(time.Millisecond))
+		t.Rebuild = rebuildSending // since it was due, because a backfill may have failed already
 		e.Topics[topic] = t
 	}
 	return nil

@@ -10,19 +10,45 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/sink/kafka"
-	"github.com/kafkasync/kafkasync/source"
 )
 
-func (f *fixture) canRebuild(string) bool { return f.rebuildsAll }
+func (f *fixture) tablesOf(topic string) []table {
+	tables := []table{{name: topic}}
+	if topic == "b" {
+		tables = append(tables, f.moreTables...)
+	}
 
-func (f *fixture) rebuild(_ context.Context, name string, topics []string) error {
+	for i := range tables {
+		tables[i].automatic = f.rebuildsAll
+	}
+	return tables
+}
+
+func (f *fixture) backfillsWhere(matches func(*backfill.Backfill) bool) (found []*backfill.Backfill) {
+	for i := range f.backfills {
+		if b := &f.backfills[i]; b.Kind.Sweeps() && matches(b) {
+			found = append(found, b)
+		}
+	}
+	return found
+}
+
+func (f *fixture) rebuildsOf(name string, of table) []*backfill.Backfill {
+	return f.backfillsWhere(func(b *backfill.Backfill) bool { return b.For == name && b.Table == of.name })
+}
+
+func (f *fixture) compactedSweeps(topic string) []*backfill.Backfill {
+	return f.backfillsWhere(func(b *backfill.Backfill) bool { return f.compacted && b.Table == topic && b.State == backfill.Done })
+}
+
+func (f *fixture) rebuild(_ context.Context, name string, tables []table) error {
 	if f.rebuildErr != nil {
 		return f.rebuildErr
 	}
 
-	for _, topic := range topics {
-		f.rebuilt = append(f.rebuilt, topic)
-		f.backfills = append(f.backfills, backfill.Backfill{Kind: backfill.AutoRebuild, Topic: topic, For: name, State: backfill.Running, Began: time.Now()})
+	for _, of := range tables {
+		f.rebuilt = append(f.rebuilt, of.name)
+		f.backfills = append(f.backfills, backfill.Backfill{Kind: backfill.AutoRebuild, Table: of.name, For: name, State: backfill.Running, Began: time.Now()})
 	}
 	return nil
 }
@@ -38,6 +64,7 @@ func withRebuilds(t *testing.T, test func(f *fixture)) {
 func (f *fixture) endBackfills(state backfill.State) {
 	for i := range f.backfills {
 		f.backfills[i].State = state
+		f.backfills[i].Ended = time.Now()
 	}
 }
 
@@ -197,32 +224,45 @@ func TestRoster_ForgetDeclinesRebuild(t *testing.T) {
 	})
 }
 
-func TestRoster_ExpiredOffsetsNeedNoRebuild(t *testing.T) {
-	repair := backfill.Backfill{Topic: "b", Kind: backfill.Repair, State: backfill.Running, Gaps: []source.Gap{{Kind: source.GapMigration}}}
+func TestRoster_NeedsNoRebuildWithOffsetsInDatabase(t *testing.T) {
+	withRebuilds(t, func(f *fixture) {
+		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
+		f.poll(PollEvery, indexerGroup(true))
+		f.expectRebuilds(0, "a problem")
 
-	for name, tt := range map[string]struct {
-		report    group.Report
-		backfills []backfill.Backfill
-	}{
-		"with offsets in a database":        {report: group.Report{OwnOffsets: true}},
-		"if all groups get the rows anyway": {backfills: []backfill.Backfill{repair}},
-	} {
-		t.Run(name, func(t *testing.T) {
-			withRebuilds(t, func(f *fixture) {
-				f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
-				f.poll(PollEvery, indexerGroup(true))
-				f.expectRebuilds(0, "a problem")
+		f.poll(10*time.Minute, reporting(indexerGroup(true, offsets{0, 9, 9}), group.Report{OwnOffsets: true}))
+		f.expectRebuilds(0, "nothing")
+	})
+}
 
-				f.backfills = tt.backfills
-				for i := range f.backfills {
-					f.backfills[i].Began = time.Now()
-				}
-				f.poll(10*time.Minute, reporting(indexerGroup(true, offsets{0, 9, 9}), tt.report))
+func TestRoster_CompletesRebuildWhoseRecordsAreGone(t *testing.T) {
+	withRebuilds(t, func(f *fixture) {
+		f.poll(time.Minute, reporting(indexerGroup(true, offsets{50, 50, 50}), group.Report{NewAt: 50}))
 
-				f.endBackfills(backfill.Done)
-				f.poll(time.Minute, f.listed...)
-				f.expectRebuilds(0, "nothing")
-			})
-		})
-	}
+		f.changeLeader()
+		f.backfills = nil
+		f.poll(10*time.Minute, f.listed...)
+		f.expectRebuilds(1, "nothing")
+	})
+}
+
+func TestRoster_CompletesOperatorsRebuildWithDroppedTables(t *testing.T) {
+	withRoster(t, func(f *fixture) {
+		f.moreTables = []table{{name: "c"}, {name: "d", dropped: true}}
+		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
+		f.poll(time.Minute, indexerGroup(true, offsets{6, 9, 9}))
+
+		f.resend("indexer", "b")
+		f.expectRebuilds(0, "a problem")
+
+		f.resend("indexer", "c")
+		f.expectReport("indexer returned")
+		if want := []string{"d"}; !slices.Equal(f.rebuilt, want) {
+			t.Errorf("got backfills of %q, want %q", f.rebuilt, want)
+		}
+
+		f.endBackfills(backfill.Done)
+		f.poll(time.Minute, f.listed...)
+		f.expectReport("")
+	})
 }

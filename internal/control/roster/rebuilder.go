@@ -2,7 +2,6 @@ package roster
 
 import (
 	"context"
-	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
@@ -11,76 +10,99 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// pipelineRebuilder implements rebuilder for the pipelines of the leader, during one poll.
+// pipelineRebuilder implements rebuilder for the pipelines of the leader, during one poll. Each of
+// its indexes is nil until a group needs it.
 type pipelineRebuilder struct {
 	peers     cluster.Peers
 	pipelines supervisor.Pipelines
-	byTopic   map[string][]publishedTable // nil until a group needs it
+
+	tables   map[string][]table // by topic
+	rebuilds map[rebuildKey][]*backfill.Backfill
+	sweeps   map[string][]*backfill.Backfill // by topic
 }
 
-type publishedTable struct {
-	pipeline *supervisor.Pipeline
-	name     string
-}
+type rebuildKey struct{ group, pipeline, table string }
 
-func (r *pipelineRebuilder) tablesOf(topic string) []publishedTable {
-	if r.byTopic == nil {
-		r.byTopic = map[string][]publishedTable{}
+func (r *pipelineRebuilder) tablesOf(topic string) []table {
+	if r.tables == nil {
+		r.tables = map[string][]table{}
 		for i := range r.pipelines {
 			r.addTables(&r.pipelines[i])
 		}
 	}
-	return r.byTopic[topic]
+	return r.tables[topic]
 }
 
 func (r *pipelineRebuilder) addTables(p *supervisor.Pipeline) {
-	covered := slicesx.WithoutFunc(cluster.PipelineState(r.peers, p.Name).Covered, source.Coverage.IsDropped)
-	names := source.TablesOf(covered)
+	state := cluster.PipelineState(r.peers, p.Name)
+	automatic := p.Backfills.Mode == backfill.All
+	names := source.TablesOf(state.Covered)
 	isCaptured := slicesx.Set(names)
 
 	topics, _ := p.Router.Topics(names) // the pipeline itself fails if a table has no topic
 	for _, topic := range topics {
-		for _, table := range topic.Tables {
-			if isCaptured[table] && !p.Router.IsUnpublishedTable(table) {
-				r.byTopic[topic.Name] = append(r.byTopic[topic.Name], publishedTable{p, table})
+		for _, name := range topic.Tables {
+			if isCaptured[name] && !p.Router.IsUnpublishedTable(name) {
+				r.tables[topic.Name] = append(r.tables[topic.Name], table{pipeline: p.Name, name: name, automatic: automatic})
+			}
+		}
+	}
+
+	for _, c := range state.Settled {
+		if topic, ok := p.Router.TopicOf(c.Table); ok && c.Drop().State == source.DropSent {
+			r.tables[topic.Name] = append(r.tables[topic.Name], table{pipeline: p.Name, name: c.Table, dropped: true, automatic: automatic})
+		}
+	}
+}
+
+func (r *pipelineRebuilder) rebuildsOf(group string, of table) []*backfill.Backfill {
+	r.indexBackfills()
+	return r.rebuilds[rebuildKey{group, of.pipeline, of.name}]
+}
+
+func (r *pipelineRebuilder) compactedSweeps(topic string) []*backfill.Backfill {
+	r.indexBackfills()
+	return r.sweeps[topic]
+}
+
+func (r *pipelineRebuilder) indexBackfills() {
+	if r.rebuilds != nil {
+		return
+	}
+	r.rebuilds = map[rebuildKey][]*backfill.Backfill{}
+	r.sweeps = map[string][]*backfill.Backfill{}
+
+	for i := range r.pipelines {
+		p := &r.pipelines[i]
+		all := p.Backfills.View().Backfills
+
+		for j := range all {
+			b := &all[j]
+			if key := (rebuildKey{b.For, p.Name, b.Table}); b.For != "" && (b.Kind.Sweeps() || b.Kind == backfill.Truncate) {
+				r.rebuilds[key] = append(r.rebuilds[key], b)
+			}
+
+			// The sweep of an initial snapshot has nothing to remove.
+			if b.State == backfill.Done && b.Kind.Sweeps() && !b.IsInitialLoad() && p.Router.HasTombstones(b.Table) {
+				r.sweeps[b.Topic] = append(r.sweeps[b.Topic], b)
 			}
 		}
 	}
 }
 
-func (r *pipelineRebuilder) canRebuild(topic string) bool {
-	tables := r.tablesOf(topic)
-	return len(tables) > 0 && slicesx.All(tables, func(t publishedTable) bool { return t.pipeline.Backfills.Mode == backfill.All })
-}
+func (r *pipelineRebuilder) rebuild(ctx context.Context, group string, tables []table) error {
+	sameKind := func(t *table) (table, bool) { return table{pipeline: t.pipeline, dropped: t.dropped}, true }
 
-func (r *pipelineRebuilder) rebuild(ctx context.Context, group string, topics []string) error {
-	tables := map[*supervisor.Pipeline][]string{}
-	for _, topic := range topics {
-		for _, t := range r.tablesOf(topic) {
-			tables[t.pipeline] = append(tables[t.pipeline], t.name)
+	for _, alike := range slicesx.GroupBy(tables, sameKind) {
+		kind := backfill.AutoRebuild
+		if alike[0].dropped {
+			kind = backfill.Truncate
 		}
-	}
 
-	for p, names := range tables {
-		underWay := tablesUnderWay(p.Backfills.View().Backfills, group)
-		names = slices.DeleteFunc(names, func(name string) bool { return underWay[name] })
-		if err := p.Backfills.StartRebuild(ctx, group, names); err != nil {
+		names := slicesx.Map(alike, func(t *table) string { return t.name })
+		if err := r.pipelines.Find(alike[0].pipeline).Backfills.StartRebuild(ctx, kind, group, names); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// tablesUnderWay returns the tables that have a rebuild already: an automatic one, or an operator's
-// that has yet to read its first row.
-func tablesUnderWay(all []backfill.Backfill, group string) map[string]bool {
-	tables := map[string]bool{}
-	for i := range all {
-		b := &all[i]
-		sendsAllRows := b.Kind == backfill.AutoRebuild || b.Since == 0
-		if b.For == group && b.Kind.Sweeps() && b.State == backfill.Running && sendsAllRows {
-			tables[b.Table] = true
-		}
-	}
-	return tables
 }

@@ -34,8 +34,10 @@ type fixture struct {
 	others    kafka.GroupListing // an unlisted group that is not in there has no offsets
 	backfills []backfill.Backfill
 
+	moreTables  []table // of the topic b; each topic also has a table of its name
+	compacted   bool
 	rebuildsAll bool     // the pipeline has backfill: all
-	rebuilt     []string // the topics of the automatic rebuilds
+	rebuilt     []string // the tables of the automatic rebuilds
 	rebuildErr  error
 
 	unwatched Unwatched // according to the last poll
@@ -86,7 +88,7 @@ func (f *fixture) poll(d time.Duration, groups ...kafka.Group) {
 	f.listed = groups
 
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(PollEvery) {
-		poll := &Poll{GroupListing: f.list(), Published: f.published, Gone: f.gone, Backfills: [][]backfill.Backfill{f.backfills}}
+		poll := &Poll{GroupListing: f.list(), Published: f.published, Gone: f.gone}
 
 		var err error
 		f.unwatched, err = f.roster.Update(f.t.Context(), poll)
@@ -184,7 +186,7 @@ func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
 		running := groupOf("indexer", fromEarliest, true)
 		resend := func(topic string, edit func(*backfill.Backfill)) {
 			b := backfill.Backfill{
-				Topic: topic, For: "indexer", Kind: backfill.Rebuild, State: backfill.Done, Began: time.Now(),
+				Table: topic, For: "indexer", Kind: backfill.Rebuild, State: backfill.Done, Began: time.Now(),
 			}
 			edit(&b)
 			f.backfills = append(f.backfills, b)
@@ -206,9 +208,9 @@ func TestRoster_ReportsUntilAllTopicsAreResent(t *testing.T) {
 		for _, edit := range []func(*backfill.Backfill){
 			func(b *backfill.Backfill) { b.Kind = backfill.Filtered },
 			func(b *backfill.Backfill) { b.For = "other" },
+			func(b *backfill.Backfill) { b.Kind, b.For = backfill.Resend, "" },
 			func(b *backfill.Backfill) { b.State = backfill.Canceled },
-			func(b *backfill.Backfill) { b.State = backfill.Running }, // another table of the topic
-			unchanged,
+			func(b *backfill.Backfill) { b.State = backfill.Running },
 		} {
 			resend("b", edit)
 			f.expectReport("indexer returned")

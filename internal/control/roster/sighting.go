@@ -25,22 +25,13 @@ type sighting struct {
 	positions map[string]positions     // by topic
 	losses    map[string]api.LossCause // by topic, since the poll before
 
-	// resent holds the topics that backfills have resent. Their records are soon pruned.
-	resent    map[string]resend
-	resending bool // a backfill for the group is unfinished, and its table may share a topic
-	// repairing holds the topics that are being resent to all groups, to repair a gap.
-	repairing map[string]bool
-}
-
-// resend is a finished backfill of all rows.
-type resend struct {
-	began      time.Time
-	repairsGap bool
+	// sweepAtRisk holds the compacted topics in which the group stands still before a sweep.
+	sweepAtRisk map[string]bool
 }
 
 // next returns the sighting after another poll. s is nil for a group that the last poll lacked.
-func (s *sighting) next(g *kafka.Group, backfills [][]backfill.Backfill, now time.Time) *sighting {
-	before := cmp.Or(s, &sighting{group: g, resent: map[string]resend{}})
+func (s *sighting) next(g *kafka.Group, with rebuilder, now time.Time) *sighting {
+	before := cmp.Or(s, &sighting{group: g})
 	sameOffsets := func(a, b kafka.GroupTopic) bool { return a.Done == b.Done }
 
 	after := &sighting{
@@ -50,10 +41,9 @@ func (s *sighting) next(g *kafka.Group, backfills [][]backfill.Backfill, now tim
 		firstActive: before.firstActive,
 		wasRunning:  s != nil && s.group.Running,
 		progress:    before.progress.Update([]kafka.Group{*g}, now),
-		repairing:   map[string]bool{},
 		positions:   make(map[string]positions, len(g.Topics)),
 		losses:      map[string]api.LossCause{},
-		resent:      before.resent,
+		sweepAtRisk: map[string]bool{},
 	}
 	if after.active {
 		after.firstActive = cmp.Or(after.firstActive, now)
@@ -66,9 +56,11 @@ func (s *sighting) next(g *kafka.Group, backfills [][]backfill.Backfill, now tim
 			at, after.losses[t.Topic] = at.follow(t, g.Running)
 		}
 		after.positions[t.Topic] = at
-	}
 
-	after.noteBackfills(backfills)
+		if last := s.topic(t.Topic); last != nil && t.Behind > 0 && t.Done == last.Done {
+			after.sweepAtRisk[t.Topic] = after.isSweepAtRisk(t.Topic, with)
+		}
+	}
 	return after
 }
 
@@ -113,21 +105,16 @@ func wantsEveryMessage(t kafka.GroupTopic) bool {
 	return t.AnyReport(func(r group.Report) bool { return r.StartTime == 0 || r.LostTo > 0 })
 }
 
-// noteBackfills records the backfills that send all rows of a table to the group.
-func (s *sighting) noteBackfills(backfills [][]backfill.Backfill) {
-	for _, ofPipeline := range backfills {
-		for i := range ofPipeline {
-			b := &ofPipeline[i]
-			switch isOwn := b.For == s.group.Name; {
-			case !b.Kind.Sweeps(), !isOwn && b.For != "":
-			case b.State == backfill.Done && s.topic(b.Topic) != nil && b.Began.After(s.resent[b.Topic].began):
-				s.resent[b.Topic] = resend{began: b.Began, repairsGap: b.RepairsLostChanges()}
-			case b.State == backfill.Running || b.State == backfill.Paused:
-				s.resending = s.resending || isOwn
-				if b.RepairsLostChanges() && s.topic(b.Topic) != nil {
-					s.repairing[b.Topic] = true
-				}
-			}
-		}
-	}
+// maxSweepWait is how long a running group may stand still before a sweep in a compacted topic.
+const maxSweepWait = 10 * time.Minute
+
+// isSweepAtRisk reports whether compaction may remove a sweep before a group that stands still has
+// read it. A sweep has the key of a row, so that row's next message replaces it.
+func (s *sighting) isSweepAtRisk(topic string, with rebuilder) bool {
+	isStopped := !s.group.Running && !s.wasRunning
+
+	return slices.ContainsFunc(with.compactedSweeps(topic), func(b *backfill.Backfill) bool {
+		isUnread := (b.For == "" || b.For == s.group.Name) && !b.Ended.Before(s.progress[topic].Read)
+		return isUnread && (isStopped || s.at.Sub(b.Ended) > maxSweepWait)
+	})
 }

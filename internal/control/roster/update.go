@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -17,9 +16,8 @@ import (
 type Poll struct {
 	kafka.GroupListing
 
-	Published map[string]bool       // the topics that tables are published to
-	Gone      map[string]bool       // those of dropped tables; others may still be published to them
-	Backfills [][]backfill.Backfill // of each pipeline
+	Published map[string]bool // the topics that tables are published to
+	Gone      map[string]bool // those of dropped tables; others may still be published to them
 }
 
 // Unwatched holds the groups whose losses the roster would miss.
@@ -49,15 +47,18 @@ func (r *Roster) Update(ctx context.Context, poll *Poll) (left Unwatched, _ erro
 	defer cancel()
 	now := time.Now().UTC().Truncate(time.Millisecond)
 
+	sweeps := r.newRebuilder()
 	seen := make(map[string]*sighting, len(poll.Groups))
 	for _, name := range poll.Unanswered {
 		seen[name] = r.seen[name]
 	}
 	for i := range poll.Groups {
 		g := &poll.Groups[i]
-		seen[g.Name] = r.seen[g.Name].next(g, poll.Backfills, now)
+		seen[g.Name] = r.seen[g.Name].next(g, sweeps, now)
 	}
 
+	// This one first reads the backfills during the edit. Before that, a new leader may lack some, and
+	// would take their rebuild for complete.
 	with := r.newRebuilder()
 	reported := r.Expired()
 	err := r.edit(ctx, func(entries entrySet) {

@@ -316,18 +316,14 @@ func (c *Collector) findGroups(ctx context.Context, topics map[string]bool) (kaf
 	return c.Groups.Find(ctx, q)
 }
 
-// updateRoster gives the roster the result of a poll, with the backfills of all pipelines.
+// updateRoster gives the roster the result of a poll.
 func (c *Collector) updateRoster(ctx context.Context, poll roster.Poll) (roster.Unwatched, error) {
 	if c.Roster == nil {
 		return roster.Unwatched{}, nil
 	}
 
-	state := c.Peers.Status()
-	for _, p := range state.Pipelines {
-		poll.Backfills = append(poll.Backfills, c.backfillsOf(p))
-	}
 	if len(c.Roster.Expired()) > 0 {
-		poll.Gone = c.goneTopics(state, time.Now())
+		poll.Gone = c.goneTopics(c.Peers.Status(), time.Now())
 	}
 	return c.Roster.Update(ctx, &poll)
 }

@@ -7,6 +7,7 @@
 //   - A truncate waits until the name has stayed vacant for Wait, which spares restores and swaps.
 //   - If the drop may be an accident, or the truncate may reach other rows, an operator decides.
 //   - Every row of a later table of that name has a higher sequence number than the truncate.
+//   - The rebuild of a consumer repeats a truncate that was sent, while the name stays vacant.
 package drop
 
 import (
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -42,7 +44,9 @@ type Config struct {
 	Gaps func() []source.Gap
 	// OtherPipelines returns the topics of all other pipelines.
 	OtherPipelines func() []route.PipelineTopics
-	Logger         *slog.Logger
+	// Backfills holds the truncates that rebuilds ask for.
+	Backfills backfill.Repository
+	Logger    *slog.Logger
 }
 
 // Truncater sends the truncates of one pipeline's dropped tables. It implements pipeline.Drops.
@@ -55,7 +59,7 @@ func New(cfg Config) *Truncater { return &Truncater{cfg: cfg} }
 func (t *Truncater) Run(ctx context.Context, run *pipeline.DropRun) error {
 	var failed wait.ErrorDeduper
 	for wait.For(ctx, pollInterval) {
-		err := errors.Join(t.poll(ctx, run), run.CloseProducer())
+		err := errors.Join(t.poll(ctx, run), t.repeatForRebuilds(ctx, run), run.CloseProducer())
 		if failed.IsNewError(err) && ctx.Err() == nil {
 			t.cfg.Logger.WarnContext(ctx, "the truncate of a dropped table could not be sent; retrying", "err", err)
 		}
@@ -87,13 +91,15 @@ func (t *Truncater) poll(ctx context.Context, run *pipeline.DropRun) error {
 		}
 	}
 
-	err := t.truncate(ctx, run, due, changed)
+	err := t.truncate(ctx, run, due, "", changed)
 	return errors.Join(err, run.ReplaceEntries(ctx, changed))
 }
 
 // truncate sends the truncates of the tables whose names are still vacant, and adds the outcomes to
-// changed.
-func (t *Truncater) truncate(ctx context.Context, run *pipeline.DropRun, due []source.Coverage, changed replacements) error {
+// changed. They are for one consumer group, or for all if group is "".
+func (t *Truncater) truncate(
+	ctx context.Context, run *pipeline.DropRun, due []source.Coverage, group string, changed replacements,
+) error {
 	if len(due) == 0 {
 		return nil
 	}
@@ -138,7 +144,7 @@ func (t *Truncater) truncate(ctx context.Context, run *pipeline.DropRun, due []s
 			continue
 		}
 
-		switch err := t.publish(ctx, run, c.Table, d, first+int64(i)); {
+		switch err := t.publish(ctx, run, c, group, first+int64(i)); {
 		case err == nil:
 			changed[c] = c.WithDropState(source.DropSent)
 		case errors.Is(err, route.ErrNeverPublished):
@@ -154,17 +160,20 @@ func (t *Truncater) truncate(ctx context.Context, run *pipeline.DropRun, due []s
 	return errors.Join(errs...)
 }
 
-func (t *Truncater) publish(ctx context.Context, run *pipeline.DropRun, table string, d source.Drop, seq int64) error {
-	m, err := t.cfg.Router.TruncateOfDroppedTable(table, d.PrimaryKey)
+func (t *Truncater) publish(ctx context.Context, run *pipeline.DropRun, c source.Coverage, group string, seq int64) error {
+	m, err := t.cfg.Router.TruncateOfDroppedTable(c.Table, c.Drop().PrimaryKey)
 	if err != nil {
 		return err
 	}
 
 	m.Seq = seq
+	m.For = group
 	if err := run.Publish(ctx, m); err != nil {
-		return fmt.Errorf("truncating the dropped table %s: %w", table, err)
+		return fmt.Errorf("truncating the dropped table %s: %w", c.Table, err)
 	}
 
-	t.cfg.Logger.InfoContext(ctx, "the consumers of a dropped table have got a truncate", "table", table, "topic", m.Topic)
+	if group == "" { // a rebuild can have a thousand
+		t.cfg.Logger.InfoContext(ctx, "the consumers of a dropped table have got a truncate", "table", c.Table, "topic", m.Topic)
+	}
 	return nil
 }

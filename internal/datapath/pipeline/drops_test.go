@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/drop"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
@@ -82,6 +83,7 @@ func (w *dropWorld) start() {
 			Source:         w,
 			Gaps:           w.openGaps,
 			OtherPipelines: w.otherPipelines,
+			Backfills:      noRebuilds{},
 			Logger:         discardLogger(),
 		}),
 		Logger: discardLogger(),
@@ -433,3 +435,8 @@ func TestDroppedTable_OnCompactedTopicIsReportedAndStopsNothing(t *testing.T) {
 		}
 	})
 }
+
+// noRebuilds holds no backfill, so none is saved.
+type noRebuilds struct{ backfill.Repository }
+
+func (noRebuilds) View() backfill.View { return backfill.View{} }

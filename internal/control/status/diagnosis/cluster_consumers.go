@@ -127,6 +127,10 @@ func describeLoss(c *api.ExpiredConsumer, hasOffsets bool) (title string, text c
 	case c.Cause == api.BeginningDeleted:
 		title = "Consumer " + c.Group + " lacks old rows: it has started after Kafka had deleted the first messages of " + topics
 		text.Detail = "its rows are resent automatically once it runs"
+	case c.Cause == api.SweepCompacted:
+		title = missed + "it has not read a sweep in " + topics
+		text.Detail = "compaction can remove a sweep"
+		text.Risk = "it may keep rows that were deleted without a message"
 	case c.Cause == api.PartitionTruncated:
 		title = missed + "Kafka has lost the newest messages of " + topics
 		text.Detail = "the group's offset was beyond the end of a partition"
