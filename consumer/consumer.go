@@ -161,6 +161,8 @@ type run struct {
 	lingering   map[rdkafka.PartitionKey]*partition // revoked, but their handlers still run
 	overdue     []rdkafka.PartitionKey              // lingering when the group was left, until a rejoin
 
+	searching sync.Mutex // see searchForDrops
+
 	// Sync is a value without state, so it finds these in its context.
 	witnesses sync.Map // see rowLoader
 	warned    sync.Map // see warnOnce and expiryWarning

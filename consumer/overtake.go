@@ -3,13 +3,11 @@ package consumer
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/overtake"
-	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/lib/visibility"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
@@ -26,15 +24,7 @@ type topicEnd struct {
 
 // followTopicEnd tails a topic whenever one of its partitions lags, until ctx ends.
 func (c *Consumer) followTopicEnd(ctx context.Context, topic string, end *topicEnd) {
-	// The client joins no group, but a broker checks the ACLs of the group that it names.
-	o := tail.Options{
-		Brokers:    c.cfg.Brokers,
-		Properties: map[string]string{"group.id": c.cfg.Name},
-		Token:      c.cfg.Token,
-		Topic:      topic,
-	}
-	maps.Copy(o.Properties, c.cfg.Kafka)
-
+	o := c.tailOptions(topic)
 	keep := func(m *kafkasync.Message) bool {
 		return (m.For == "" || m.For == c.cfg.Name) && m.Table != "" && m.Seq > 0 && len(m.Key)+len(m.Value) <= maxEarlyBytes
 	}

@@ -31,6 +31,7 @@ type partition struct {
 	awaitsCommits     bool         // Config.Primary is set
 	stored            StoredOffset // as last loaded or stored; only the worker uses it
 	unfinished        *batch       // left by a worker that was stopped; the next one begins with it
+	drops             dropSearch   // only the worker uses it
 
 	done             atomic.Int64              // all messages before this offset are done
 	knownEnd         atomic.Int64              // the highest end offset seen, for Status

@@ -31,7 +31,7 @@ type Sync[K comparable, Row any] struct {
 	Table string // an exact name such as "public.products", not a pattern; other tables' messages fail
 
 	// Load reads the rows with these ids from the primary, and returns those that exist. The map
-	// keys must be the ids exactly as requested.
+	// keys must be the ids exactly as requested. If the table does not exist, return TableGone.
 	Load func(ctx context.Context, ids []K) (map[K]Row, error)
 	// Upsert and Delete write to the store. If the store rejects a write because it has a newer
 	// version of the row, the row counts as done. Do not return an error for it.
@@ -164,8 +164,18 @@ func (s Sync[K, Row]) handle(ctx context.Context, batch []kafkasync.Message) err
 // the other messages can proceed.
 func isNilOrPerMessageFailure(err error) bool { return err == nil || failedMessages(err) != nil }
 
-// syncRows loads rows from the primary, and upserts or deletes them in the store.
+// syncRows loads rows from the primary, and upserts or deletes them in the store. It passes them if
+// their table is gone.
 func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error {
+	err := s.loadAndWrite(ctx, rows)
+	if failedMessages(err) == nil && isTableGone(err) {
+		warnOnce(ctx, s.Table, "passing the messages of a table that does not exist", "err", err)
+		return nil
+	}
+	return err
+}
+
+func (s Sync[K, Row]) loadAndWrite(ctx context.Context, rows *changedRows[K]) error {
 	if len(rows.ids) == 0 {
 		return nil
 	}

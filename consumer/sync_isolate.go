@@ -57,6 +57,10 @@ func (s Sync[K, Row]) loadRows(ctx context.Context, rows *changedRows[K], ids []
 	var proven bool // a witness has shown that Load works
 	var blind int   // failures without that proof
 	shouldSplit := func(err error) bool {
+		if isTableGone(err) {
+			return false
+		}
+
 		var outage error
 		proven, outage = l.probe(ctx)
 		if !proven && !bisect.IsPanic(err) {

@@ -52,7 +52,12 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 	defer release()
 	b.handler = handler
 
+	began := time.Now()
 	for n := 1; ; n++ {
+		if time.Since(began) >= stuckAfter {
+			w.searchForDrops(ctx, p, b)
+		}
+
 		err := w.attemptAndBury(ctx, p, b)
 		if errors.Is(err, group.ErrStopped) {
 			return false
@@ -67,6 +72,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 		}
 		p.noteProgress(b)
 		if err == nil {
+			p.drops.forgetBefore(b.next)
 			return true
 		}
 
@@ -92,6 +98,7 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 func (w *worker) attemptAndBury(ctx context.Context, p *partition, b *batch) error {
 	before := len(b.pending)
 	b.verdict = batchFailed
+	w.discardRowsOfDroppedTables(p, b)
 	err := w.attemptBatch(ctx, p, b)
 	w.status.update(func(s *status) { s.totals.Handled += int64(before - len(b.pending)) })
 

@@ -95,7 +95,7 @@ func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 			if b.messages[other].Seq > msg.Seq {
 				return true
 			}
-			b.messages[other].Topic = "" // marks it for removal by removeOlderDuplicates
+			b.messages[other].Topic = "" // marks it for removal by removeMarked
 		}
 		b.rows.SetNewestIndex(len(b.messages))
 	}
@@ -113,9 +113,9 @@ func messageWireSize(m *kafkasync.Message) int {
 	return size
 }
 
-// removeOlderDuplicates removes each message that a newer message for the same row has replaced.
-// batch.add marks those messages by clearing their Topic.
-func (b *batch) removeOlderDuplicates() {
+// removeMarked removes each message whose Topic was cleared, as batch.add does for one that a newer
+// message for the same row has replaced.
+func (b *batch) removeMarked() {
 	kept := 0
 	for i := range b.messages {
 		if b.messages[i].Topic == "" {
@@ -131,4 +131,18 @@ func (b *batch) removeOlderDuplicates() {
 	clear(b.messages[kept:])
 	b.messages = b.messages[:kept]
 	b.due = b.due[:kept]
+}
+
+// removeTables removes the messages of some tables.
+func (b *batch) removeTables(tables map[Table]bool) {
+	if len(tables) == 0 {
+		return
+	}
+
+	for i := range b.messages {
+		if m := &b.messages[i]; tables[Table{m.Pipeline, m.Table}] {
+			m.Topic = ""
+		}
+	}
+	b.removeMarked()
 }

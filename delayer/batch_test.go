@@ -73,7 +73,7 @@ func gatherSeqs(b *batch, partitions ...*partition) (seqs []int64, collapsed uin
 	for _, p := range partitions {
 		b.addDueMessages(p, 0, clockReading{node: dueNow, broker: dueNow})
 	}
-	b.removeOlderDuplicates()
+	b.removeMarked()
 	for i := range b.messages {
 		seqs = append(seqs, b.messages[i].Seq)
 	}
@@ -327,7 +327,7 @@ func decodeAndGather(tb testing.TB) func() {
 		p := &partition{chunks: []*messageChunk{c}}
 		into.reset(false)
 		into.addDueMessages(p, 0, clockReading{node: dueNow, broker: dueNow})
-		into.removeOlderDuplicates()
+		into.removeMarked()
 		if len(into.messages) != maxRecords {
 			tb.Fatalf("got %d messages, want %d", len(into.messages), maxRecords)
 		}

@@ -9,8 +9,8 @@
 //	group -> partitions -> due messages -> deduplicate by row -> sink.Publish -> committed offset
 //
 // The delayer guarantees:
-//   - Each message is resent at least once. If several messages for one row are due together, only
-//     the newest is resent.
+//   - Each message is resent at least once, unless its table was dropped. If several messages for
+//     one row are due together, only the newest is resent.
 //   - Without a backlog, a delay message is at most a second late, or 1% of its delay if many
 //     partitions are busy.
 //   - No delay message is sent before the delay has passed by the clock that stamped the record.
@@ -41,7 +41,7 @@ import (
 // inFlightGracePeriod is how long an ending run waits for Kafka to acknowledge the in-flight batch.
 const inFlightGracePeriod = 5 * time.Second
 
-// Config configures a delayer. All fields but Properties and Token must be set.
+// Config configures a delayer. All fields but Properties, Token and Dropped must be set.
 type Config struct {
 	Name  string        // prefix of the consumer group, NAME-delayer-MILLISECONDS
 	Delay time.Duration // the delay that this delayer serves
@@ -56,6 +56,9 @@ type Config struct {
 	// The delayer ignores the pairs whose delay differs from Delay.
 	Pairs    func() ([]kafkasync.Pair, <-chan struct{})
 	OpenSink func(context.Context) (sink.Sink, error) // called by each run
+	// Dropped returns the tables from which no consumer can load a row any more. Their messages are
+	// not resent. It is called for each batch.
+	Dropped func() map[Table]bool
 	// Clock estimates the brokers' time. The whole node shares it, and the node's Kafka producers
 	// feed it through Clock.ObserveBrokerTime.
 	Clock  *Clock
@@ -63,6 +66,9 @@ type Config struct {
 
 	open func(partitions int) (GroupClient, error) // joinConsumerGroup, except in tests
 }
+
+// Table names a table of a pipeline.
+type Table struct{ Pipeline, Name string }
 
 // Delayer resends the messages that have one particular delay.
 type Delayer struct {

@@ -224,7 +224,7 @@ func (m *groupMember) sendDueMessages(now clockReading) time.Duration {
 		return pause
 	}
 
-	b.removeOlderDuplicates()
+	b.removeMarked()
 	m.inFlight = true
 	m.batches <- b // never blocks: there is one batch
 	return pollEvery
@@ -301,6 +301,10 @@ func (d *Delayer) publishBatches(ctx context.Context, out sink.Sink, batches <-c
 			d.status.countLostMessages(m.Topic, 1)
 			d.log.WarnContext(ctx, "a delay message is lost, because Kafka refuses it", "topic", m.Topic, "why", why)
 		})
+
+		if d.cfg.Dropped != nil {
+			b.removeTables(d.cfg.Dropped())
+		}
 
 		if err := out.Publish(ctx, b.messages); err != nil {
 			d.refusals.Add(err)

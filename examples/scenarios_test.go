@@ -2,11 +2,15 @@ package examples_test
 
 import (
 	"maps"
+	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
 // scenario is something that every consumer must survive. It begins with the products 1 to 100.
@@ -76,8 +80,55 @@ func TestExamples_PassEveryScenario(t *testing.T) {
 				one.play(t, s)
 				s.requireEqualCopies(t)
 			}
+
+			t.Log("scenario: a dropped table")
+			s.dropProducts(t)
 		})
 	}
+}
+
+// dropProducts is the last scenario. The examples get to some messages only after the drop.
+func (s *stage) dropProducts(t *testing.T) {
+	t.Helper()
+	for _, e := range s.examples {
+		s.awaitConsumed(t, e.name) // see miss
+	}
+
+	s.stopAll(t)
+	s.exec(t, "UPDATE products SET name = 'last' WHERE id <= 20")
+	s.awaitDelayMessages(t)
+	s.exec(t, "DROP TABLE products CASCADE")
+
+	s.eventually(t, func() string { // until the node has seen the drop
+		approve := []string{"table", "forget", "shop", "public.products", "--truncate", "--yes", "-c", s.config}
+		out, err := exec.CommandContext(t.Context(), filepath.Join(s.bin, "kafkasync"), approve...).CombinedOutput()
+		return problem(nil, err == nil, "got %s, want the truncate approved", out)
+	})
+	s.awaitTruncateOfDroppedTable(t)
+
+	s.startAll(t)
+	for _, e := range s.examples {
+		s.awaitConsumed(t, e.name)
+		if e.name == "cache" { // reading it would query the table
+			continue
+		}
+		if wrong := differences(nil, e.read(t, e)); wrong != "" {
+			t.Fatalf("%s: %s", e.name, wrong)
+		}
+	}
+}
+
+func (s *stage) awaitTruncateOfDroppedTable(t *testing.T) {
+	t.Helper()
+	s.eventually(t, func() string {
+		found := false
+		topic := tail.Options{Brokers: []string{s.brokers}, Topic: s.topic, FromBeginning: true, ToEnd: true}
+		err := tail.Run(t.Context(), topic, func(m kafkasync.Message) error {
+			found = found || m.Dropped
+			return nil
+		})
+		return problem(err, found, "got no truncate of the dropped table, want one")
+	})
 }
 
 // miss runs statements whose messages no example gets. Their delay messages are skipped too.

@@ -90,6 +90,10 @@ func (m *inMemoryBroker) Tail(ctx context.Context, o tail.Options, each func(kaf
 			}
 		}
 
+		if o.ToEnd {
+			return nil
+		}
+
 		select {
 		case <-appended:
 		case <-ctx.Done():

@@ -10,6 +10,8 @@ import pg from "pg";
 // TABLE is needed only if the topic is not named after its one table.
 const { DATABASE_URL, GROUP, KAFKA_BROKERS, STORE, TABLE, TOPIC } = process.env;
 
+const UNDEFINED_TABLE = "42P01"; // an error code of Postgres
+
 const primary = new pg.Pool({ connectionString: DATABASE_URL });
 const store = new sqlite.Database(STORE);
 store.exec("CREATE TABLE IF NOT EXISTS products (id INTEGER PRIMARY KEY, row TEXT, version INTEGER NOT NULL)");
@@ -44,11 +46,26 @@ function concernsUs({ headers, value }) {
 
 // Loads the current rows from the primary. A message only says that a row has changed.
 async function load(ids) {
+  if (ids.length === 0) return new Map();
   const { rows } = await primary.query("SELECT id::text, name, price::text FROM products WHERE id = ANY($1)", [ids]);
   return new Map(rows.map(({ id, name, price }) => [id, { name, price }]));
 }
 
 async function apply(messages) {
+  try {
+    await reload(messages);
+  } catch (err) {
+    if (err.code !== UNDEFINED_TABLE) throw err;
+    // Messages outlive a dropped table. Delete nothing: its truncate follows, unless it is restored.
+    console.error(`passing the messages of a table that does not exist: ${err.message}`);
+  }
+  // Truncate last: a row loaded for an older message may predate the truncate.
+  for (const { version } of messages.filter((m) => m.op === "t")) {
+    store.run("UPDATE products SET row = NULL, version = ? WHERE version < ?", [version, version]);
+  }
+}
+
+async function reload(messages) {
   // Keep only the highest version of each row.
   const newest = new Map();
   for (const m of messages) {
@@ -61,7 +78,7 @@ async function apply(messages) {
     await setTimeout(100);
     rows = new Map([...rows, ...(await load(early))]);
   }
-  write([...newest.values()], rows, messages.filter((m) => m.op === "t"));
+  write([...newest.values()], rows);
   for (const m of messages) {
     if (m.sweep) await sweep(2n * BigInt(m.sweep));
   }
@@ -73,12 +90,12 @@ async function sweep(before) {
   for (;;) {
     const stale = store.all("SELECT CAST(id AS TEXT) AS id FROM products WHERE version < ? LIMIT 1000", [before]);
     if (stale.length === 0) return;
-    write(stale.map(({ id }) => ({ id, version: before })), await load(stale.map(({ id }) => id)), []);
+    write(stale.map(({ id }) => ({ id, version: before })), await load(stale.map(({ id }) => id)));
   }
 }
 
 // The transaction must contain no await: partitions are handled concurrently on one connection.
-function write(changed, rows, truncates) {
+function write(changed, rows) {
   store.exec("BEGIN");
   try {
     for (const { id, version } of changed) {
@@ -88,10 +105,6 @@ function write(changed, rows, truncates) {
          SET row = excluded.row, version = excluded.version WHERE version <= excluded.version`,
         [id, row, version],
       );
-    }
-    // Truncate last: a row loaded for an older message may predate the truncate.
-    for (const { version } of truncates) {
-      store.run("UPDATE products SET row = NULL, version = ? WHERE version < ?", [version, version]);
     }
     store.exec("COMMIT");
   } catch (err) {

@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import sqlite3
+import sys
 import time
 
 import psycopg
@@ -36,6 +37,8 @@ def read(record):
 
 def load(primary, ids):
     """Loads the current rows from the primary. A message only says that a row has changed."""
+    if not ids:
+        return {}
     rows = primary.execute("SELECT id, name, price::text FROM products WHERE id = ANY(%s)", [list(ids)])
     return {id: {"name": name, "price": price} for id, name, price in rows}
 
@@ -59,20 +62,25 @@ def apply(records, primary, store):
         if headers["op"] != "t" and version >= versions.get(id, 0):
             versions[id] = version
             (gone.add if headers["op"] == "d" else gone.discard)(id)
-    rows = load(primary, versions)
-    # Postgres streams a commit to replication clients just before other sessions can see it.
-    if early := versions.keys() - rows.keys() - gone:
-        time.sleep(0.1)
-        rows |= load(primary, early)
-    with store:  # one transaction
-        write(store, versions, rows)
-        # Truncate last: a row loaded for an older message may predate the truncate.
+    try:
+        rows = load(primary, versions)
+        # Postgres streams a commit to replication clients just before other sessions can see it.
+        if early := versions.keys() - rows.keys() - gone:
+            time.sleep(0.1)
+            rows |= load(primary, early)
+        with store:  # one transaction
+            write(store, versions, rows)
+        for headers, _, _ in messages:
+            if "sweep" in headers:
+                sweep(2 * int(headers["sweep"]), primary, store)
+    except psycopg.errors.UndefinedTable as error:
+        # Messages outlive a dropped table. Delete nothing: its truncate follows, unless it is restored.
+        print(f"passing the messages of a table that does not exist: {error}", file=sys.stderr)
+    # Truncate last: a row loaded for an older message may predate the truncate.
+    with store:
         for headers, _, version in messages:
             if headers["op"] == "t":
                 store.execute("UPDATE products SET row = NULL, version = ? WHERE version < ?", (version, version))
-    for headers, _, _ in messages:
-        if "sweep" in headers:
-            sweep(2 * int(headers["sweep"]), primary, store)
 
 
 def sweep(before, primary, store):

@@ -25,6 +25,16 @@ class ProductStore
   def apply(batch)
     messages = batch.filter_map { |headers, value| read(headers, value) }
     truncates, changes = messages.partition { |m| m.op == "t" }
+    reload(changes)
+    # Truncate last: a row loaded for an older message may predate the truncate.
+    truncates.each do |m|
+      @db.execute("UPDATE products SET row = NULL, version = ? WHERE version < ?", [m.version, m.version])
+    end
+  end
+
+  private
+
+  def reload(changes)
     # Keep only the highest version of each row.
     newest = changes.group_by(&:id).transform_values { |same| same.max_by(&:version) }
     rows = find(newest.keys)
@@ -34,11 +44,14 @@ class ProductStore
       sleep 0.1
       rows.merge!(find(early))
     end
-    write(newest.transform_values(&:version), rows, truncates)
-    messages.each { |m| sweep(2 * m.sweep.to_i) if m.sweep }
-  end
+    write(newest.transform_values(&:version), rows)
+    changes.each { |m| sweep(2 * m.sweep.to_i) if m.sweep }
+  rescue ActiveRecord::StatementInvalid
+    raise if Product.connection_pool.with_connection { |c| c.data_source_exists?(Product.table_name) }
 
-  private
+    # Messages outlive a dropped table. Delete nothing: its truncate follows, unless it is restored.
+    warn "passing the messages of #{Product.table_name}, which does not exist"
+  end
 
   # Returns nil for a tombstone, which follows its delete, and for another table or consumer.
   def read(headers, value)
@@ -69,17 +82,13 @@ class ProductStore
   end
 
   # Stores rows and deletions, unless a newer version is stored.
-  def write(versions, rows, truncates = [])
+  def write(versions, rows)
     @db.transaction do
       versions.each do |id, version|
         @db.execute(<<~SQL, [id, rows[id], version]) # a deleted row keeps its version
           INSERT INTO products VALUES (?, ?, ?) ON CONFLICT (id) DO UPDATE
           SET row = excluded.row, version = excluded.version WHERE version <= excluded.version
         SQL
-      end
-      # Truncate last: a row loaded for an older message may predate the truncate.
-      truncates.each do |m|
-        @db.execute("UPDATE products SET row = NULL, version = ? WHERE version < ?", [m.version, m.version])
       end
     end
   rescue SQLite3::Exception

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/delayer"
@@ -11,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // openDelayer creates the worker that sends messages a second time after the given delay. The
@@ -36,6 +38,7 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 		Properties: settings.Properties,
 		Token:      settings.Token,
 		Pairs:      n.topicsWithDelay,
+		Dropped:    n.droppedTables,
 		Clock:      n.clock,
 		Logger:     n.log,
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
@@ -49,6 +52,20 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 		},
 	})
 	return made, err
+}
+
+// droppedTables returns the tables that await their truncate, or have had it. A renamed table is not
+// among them, because its consumers may load from the new name.
+func (n *Node) droppedTables() map[delayer.Table]bool {
+	dropped := map[delayer.Table]bool{}
+	for _, p := range n.raft.Status().Pipelines {
+		for _, c := range slices.Concat(p.Dropped, p.Settled) {
+			if c.AwaitsTruncate() || c.Drop().State == source.DropSent {
+				dropped[delayer.Table{Pipeline: p.Name, Name: c.Table}] = true
+			}
+		}
+	}
+	return dropped
 }
 
 // publishers implements delays.Publishers.
