@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/control/leader/registry"
@@ -67,10 +68,11 @@ func Run(t *testing.T, options string, scenario func(s *Cluster)) {
 
 // NewCluster starts nothing. keys are those of the pipeline shop besides its source.
 func NewCluster(t *testing.T, keys string) *Cluster {
-	return newSimClusterOf(t, []string{"a", "b", "c"}, keys)
+	return NewClusterOf(t, []string{"a", "b", "c"}, keys)
 }
 
-func newSimClusterOf(t *testing.T, members []string, keys string) *Cluster {
+// NewClusterOf is NewCluster with other nodes than a, b and c.
+func NewClusterOf(t *testing.T, members []string, keys string) *Cluster {
 	s := &Cluster{
 		T: t, Dir: t.TempDir(), Running: map[string]func() error{}, Kafka: NewKafka(), DB: NewDatabase(),
 		members: members, Token: Token,
@@ -155,10 +157,12 @@ func (s *Cluster) Parts(cfg *config.Config) node.Dependencies {
 	parts.OpenSink = func(ctx context.Context, _ kafka.Options, _ *pipeline.Status) (sink.Sink, error) {
 		return s.Kafka.OpenSink(ctx, host)
 	}
+	parts.NewDelayer = func(c delayer.Config) (*delayer.Delayer, error) { return s.Kafka.newDelayer(c, host) }
 	parts.ReachKafka = s.Kafka.reach
 	parts.Groups, parts.StoreGroups = s.Kafka, s.Kafka
 	parts.Topics = &grouptest.Scanner{Kafka: s.Kafka.Topics}
 	parts.KafkaClusterID = nil
+	parts.RefuseUnknownGroup = nil // it would open a real client
 	if parts.Records != nil {
 		parts.Records = s.Kafka.Reader
 	}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -60,6 +61,26 @@ func NewKafka() *Kafka {
 	return k
 }
 
+// CreateTopic creates a topic that groups can read. If it exists, it is deleted first, together
+// with the groups' offsets.
+func (k *Kafka) CreateTopic(ctx context.Context, name string) error {
+	k.Mu.Lock()
+	defer k.Mu.Unlock()
+
+	before := len(k.Records())
+	k.DropTopic(name)
+	k.Copied -= before - len(k.Records())
+	k.Topics.DeleteTopic(name)
+
+	// Groups and sinks must see the same ID.
+	created := []kafkasync.Pair{{Topic: name}}
+	out, _ := k.Open(ctx) // it never fails
+	err := out.PrepareDelayedTopics(ctx, created)
+	k.Topics.CreateTopic(name, Partitions, false)
+	k.Topics.SetTopicID(name, created[0].ID)
+	return err
+}
+
 func (k *Kafka) reach(context.Context) error {
 	if k.Unreachable.Load() {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "Kafka is unreachable", Unreachable: true}
@@ -107,7 +128,7 @@ func (s simSink) Publish(ctx context.Context, messages []kafkasync.Message) erro
 
 func (k *Kafka) Lag(name, topic string) (lags []consumer.PartitionLag) {
 	k.Topics.InspectTopics(func(topics map[string]*grouptest.Topic) {
-		for i, p := range topics[topic].Partitions {
+		for i, p := range cmp.Or(topics[topic], &grouptest.Topic{}).Partitions {
 			lags = append(lags, consumer.PartitionLag{Topic: topic, Partition: int32(i), Begin: p.Begin, End: p.End()})
 		}
 	})
@@ -144,7 +165,8 @@ func (k *Kafka) Reset(_ context.Context, name, topic string, to consumer.Start) 
 		return nil, errHasMembers
 	}
 	for _, p := range k.Lag(name, topic) {
-		place := rdkafka.Position{Topic: topic, Partition: p.Partition, Offset: p.Begin}
+		// The report stands for package consumer, which has started at the earliest offset.
+		place := rdkafka.Position{Topic: topic, Partition: p.Partition, Offset: p.Begin, Metadata: group.Report{}.String()}
 		if to == consumer.Latest() {
 			place.Offset = p.End
 		}
@@ -178,11 +200,28 @@ func (k *Kafka) Find(_ context.Context, q kafka.GroupQuery) (kafka.GroupListing,
 	}
 
 	for _, name := range slices.DeleteFunc(k.GroupNames(), q.Skip) {
-		delete(found.Missing, name)
-		topics := []kafka.GroupTopic{k.progress(name, "items")}
-		found.Groups = append(found.Groups, kafka.Group{Name: name, Running: k.HasMembers(name), Topics: topics})
+		topics := k.progressOf(name, q.Topics)
+		if len(topics) > 0 {
+			delete(found.Missing, name)
+			found.Groups = append(found.Groups, kafka.Group{Name: name, Running: k.HasMembers(name), Topics: topics})
+		} else if slices.Contains(q.Expected, name) {
+			found.Missing[name] = k.HasMembers(name)
+		}
 	}
 	return found, nil
+}
+
+// progressOf returns a group's progress in those of the topics for which it has offsets.
+func (k *Kafka) progressOf(name string, among map[string]bool) (found []kafka.GroupTopic) {
+	var existing []string
+	k.Topics.InspectTopics(func(topics map[string]*grouptest.Topic) { existing = slices.Sorted(maps.Keys(topics)) })
+
+	for _, topic := range existing {
+		if t := k.progress(name, topic); among[topic] && len(t.Committed) > 0 {
+			found = append(found, t)
+		}
+	}
+	return found
 }
 
 func (k *Kafka) progress(name, topic string) kafka.GroupTopic {
@@ -196,15 +235,18 @@ func (k *Kafka) progress(name, topic string) kafka.GroupTopic {
 	}
 
 	for _, p := range k.Lag(name, topic) {
-		t.Done += p.Done
 		t.Behind += p.Behind()
-		t.Next[p.Partition] = p.Done
+		t.Next[p.Partition] = max(p.Done, p.Begin)
 		t.Starts[p.Partition] = p.Begin
 		t.Ends[p.Partition] = p.End
-		if p.Done >= 0 {
-			t.Committed[p.Partition] = p.Done
-			// Reset commits no metadata, which stands for a start at the earliest offset.
-			t.Reports[p.Partition], _ = group.ParseReport(k.Topics.Group(name).CommittedMetadata(topic, p.Partition))
+		if p.Done < 0 {
+			continue
+		}
+
+		t.Done += p.Done
+		t.Committed[p.Partition] = p.Done
+		if report, ok := group.ParseReport(k.Topics.Group(name).CommittedMetadata(topic, p.Partition)); ok {
+			t.Reports[p.Partition] = report
 		}
 	}
 	return t
@@ -228,7 +270,7 @@ func (k *Kafka) client(alive func() error) store.Client {
 			k.Mu.Lock()
 			k.standalone = append(k.standalone, standalone)
 			k.Mu.Unlock()
-			return consumer.NewOn(cfg, Broker{Group: k.Topics.Group(cfg.Name), Alive: alive})
+			return consumer.NewOn(cfg, Broker{Kafka: k, Group: k.Topics.Group(cfg.Name), Alive: alive})
 		},
 		Lag: func(_ context.Context, cfg consumer.Config) ([]consumer.PartitionLag, error) {
 			return k.Lag(cfg.Name, cfg.Topics[0]), nil
@@ -264,17 +306,35 @@ func (k *Kafka) tail(ctx context.Context, o tail.Options, each func(kafkasync.Me
 	return context.Cause(ctx)
 }
 
-// Broker joins one group. A store has no dead-letter topic, so the embedded Broker is never
+// Broker joins one group. No scenario has a dead-letter topic, so the embedded Broker is never
 // called.
 type Broker struct {
 	broker.Broker
 
+	Kafka *Kafka
 	Group *grouptest.Group
 	Alive func() error
 }
 
 func (b Broker) Join(context.Context) (joined group.Client, missing []string, err error) {
 	return simMember{b.Group.Join(Partitions, func(string) error { return b.Alive() }), b.Alive}, nil, nil
+}
+
+// Tail reads a topic up to its present end.
+func (b Broker) Tail(_ context.Context, o tail.Options, each func(kafkasync.Message) error) error {
+	for _, p := range b.Kafka.Lag("", o.Topic) {
+		from := max(p.Begin, o.Start(p.Partition, Partitions, p.End))
+
+		for _, m := range b.Kafka.Records() {
+			if m.Topic != o.Topic || m.Partition != p.Partition || m.Offset < from {
+				continue
+			}
+			if err := each(m); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 type simMember struct {

@@ -75,7 +75,7 @@ func RunStore(t *testing.T, setup StoreSetup, scenario func(s *StoreCluster)) {
 			members = members[:1]
 		}
 
-		s := &StoreCluster{Cluster: newSimClusterOf(t, members, keys), Target: NewTarget(cmp.Or(setup.Kind, Index))}
+		s := &StoreCluster{Cluster: NewClusterOf(t, members, keys), Target: NewTarget(cmp.Or(setup.Kind, Index))}
 		query := cmp.Or(setup.Query, AllItems)
 		s.Plain = s.Config
 		s.Target.Latency = setup.Latency

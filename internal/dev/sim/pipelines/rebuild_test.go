@@ -56,7 +56,7 @@ func runIndexer(s *sim.Cluster, x *simIndexer) (stop func()) {
 	s.Kafka.Mu.Unlock()
 
 	cfg := consumer.Config{Name: "indexer", Topics: []string{"items"}, Logger: slog.New(slog.DiscardHandler)}
-	c, err := consumer.NewOn(cfg, sim.Broker{Group: s.Kafka.Topics.Group(cfg.Name), Alive: func() error { return nil }})
+	c, err := consumer.NewOn(cfg, sim.Broker{Kafka: s.Kafka, Group: s.Kafka.Topics.Group(cfg.Name), Alive: func() error { return nil }})
 	if err != nil {
 		s.T.Fatal(err)
 	}

@@ -76,6 +76,10 @@ func (f *Feed) readNextRecords(buffer *rdkafka.Records, maxRecords, size int) ([
 		return nil, ck.NewError(ck.ErrAutoOffsetReset, "", false)
 	}
 
+	for f.Offset < p.End() && p.Records[f.Offset-p.Begin].Compacted {
+		f.Offset++
+	}
+
 	n := 0
 	sum := 0
 	for left := p.Records[f.Offset-p.Begin:]; n < min(maxRecords, len(left)) && (k.AtOnce == 0 || n < k.AtOnce); n++ {
@@ -90,7 +94,7 @@ func (f *Feed) readNextRecords(buffer *rdkafka.Records, maxRecords, size int) ([
 
 	first := f.Offset - p.Begin
 	f.Offset += int64(n)
-	return f.x.copyRecordsToBuffer(buffer, p.Records[first:first+int64(n)], size), nil
+	return f.x.copyRecordsToBuffer(buffer, withoutCompacted(p.Records[first:first+int64(n)]), size), nil
 }
 
 // copyRecordsToBuffer copies records into buffer's memory, and returns the copies. It first

@@ -56,7 +56,8 @@ type Record struct {
 	Key, Value []byte
 	Headers    []kafkasync.Header
 	Real       time.Time
-	By         any // who wrote it, for tests
+	By         any  // who wrote it, for tests
+	Compacted  bool // it only holds its offset, and no reader gets it
 }
 
 func (r *Record) size() int {
@@ -88,6 +89,13 @@ func (k *Kafka) CreateTopic(topic string, partitions int, createTime bool) {
 	}
 	k.topics[topic] = made
 	k.scheduleRebalance()
+}
+
+// SetTopicID replaces the ID of a topic that nobody has read yet.
+func (k *Kafka) SetTopicID(topic, id string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.topics[topic].ID = id
 }
 
 // AddPartition adds a partition to a topic.
@@ -177,6 +185,22 @@ func (k *Kafka) DeleteRecordsBefore(topic string, partition int32, before int64)
 	}
 }
 
+// Compact removes those of a partition's records before an offset whose key recurs before that
+// offset, as the log cleaner does. Tombstones stay.
+func (k *Kafka) Compact(topic string, partition int32, before int64) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	recurs := map[string]bool{}
+	records := k.topics[topic].Partitions[partition].Records
+	for i := range slices.Backward(records) {
+		if r := &records[i]; r.Offset < before {
+			r.Compacted = recurs[string(r.Key)]
+			recurs[string(r.Key)] = true
+		}
+	}
+}
+
 // TruncateLog truncates a partition's log, as an unclean leader election does.
 func (k *Kafka) TruncateLog(topic string, partition int32, end int64) {
 	k.mu.Lock()
@@ -214,7 +238,11 @@ func (k *Kafka) SetClockSkew(ahead time.Duration) {
 func (k *Kafka) PartitionRecords(topic string, partition int32) []Record {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return slices.Clone(k.topics[topic].Partitions[partition].Records)
+	return withoutCompacted(k.topics[topic].Partitions[partition].Records)
+}
+
+func withoutCompacted(records []Record) []Record {
+	return slices.DeleteFunc(slices.Clone(records), func(r Record) bool { return r.Compacted })
 }
 
 // InspectTopics calls do with all topics while the simulation is locked. do must not modify or

@@ -1,0 +1,110 @@
+package consumers
+
+import (
+	"testing"
+	"time"
+)
+
+// Each test here is the shrunk plan of a fault, so that it outlasts a change of what the seeds draw.
+
+func mustPass(t *testing.T, s setup, readers []readerSpec, events ...event) {
+	t.Helper()
+	p := plan{s, readers, events}
+	result := play(t, p)
+
+	if result.verdict != nil {
+		t.Log(result.log)
+		t.Fatalf("%s\n%s", result.verdict, p)
+	}
+	for _, e := range events {
+		if result.struck[e.kind] == 0 {
+			t.Errorf("got no effect of the event %q, want one", e.kind)
+		}
+	}
+}
+
+const second, minute = time.Second, time.Minute
+
+var (
+	oneSync     = []readerSpec{{kind: library}}
+	twoSyncs    = []readerSpec{{kind: library}, {kind: library}}
+	replicaSync = []readerSpec{{kind: library, fromReplica: true}}
+)
+
+func TestRebuild_LeavesCompactedTopicRightForOthers(t *testing.T) {
+	mustPass(t, setup{compacted: true}, twoSyncs,
+		event{kind: pause, reader: 1, lasts: 4 * minute},
+		event{kind: write, at: 10 * second},
+		event{kind: rebuild, at: 30 * second},
+		event{kind: compact, at: 3 * minute})
+}
+
+func TestSweep_ReachesStoppedConsumerDespiteCompaction(t *testing.T) {
+	mustPass(t, setup{compacted: true}, oneSync,
+		event{kind: pause, lasts: 4 * minute},
+		event{kind: detach, at: 10 * second},
+		event{kind: write, at: minute, choice: 1},
+		event{kind: write, at: minute + 5*second, choice: 2},
+		event{kind: write, at: minute + 10*second, choice: 3},
+		event{kind: compact, at: 3 * minute})
+}
+
+func TestRebuild_IsNotEndedByResendOfAnotherTable(t *testing.T) {
+	mustPass(t, setup{sharedTopic: true}, oneSync,
+		event{kind: pause, lasts: 3 * minute},
+		event{kind: write, at: 10 * second},
+		event{kind: retention, at: 2 * minute},
+		event{kind: create, at: 150 * second})
+}
+
+func TestRebuild_RepeatsTruncateOfDroppedTable(t *testing.T) {
+	mustPass(t, setup{sharedTopic: true}, oneSync,
+		event{kind: pause, lasts: 3 * minute},
+		event{kind: drop, at: 10 * second, choice: 1},
+		event{kind: retention, at: 2 * minute})
+}
+
+func TestDroppedTable_SendsNoDelayMessages(t *testing.T) {
+	mustPass(t, setup{sharedTopic: true, delayed: true}, oneSync,
+		event{kind: write},
+		event{kind: drop, at: 10 * second, lasts: 4 * minute, choice: 1})
+}
+
+func TestDroppedTable_BlocksNoSyncThatLags(t *testing.T) {
+	mustPass(t, setup{sharedTopic: true}, oneSync,
+		event{kind: pause, lasts: 30 * second},
+		event{kind: write, at: 5 * second},
+		event{kind: drop, at: 10 * second, lasts: 4 * minute, choice: 1})
+}
+
+func TestDroppedTable_DelaysNoOtherTableIfLoadSaysSo(t *testing.T) {
+	mustPass(t, setup{sharedTopic: true}, []readerSpec{{kind: library, saysGone: true, isolates: true}},
+		event{kind: pause, lasts: 30 * second},
+		event{kind: write, at: 5 * second},
+		event{kind: drop, at: 10 * second, lasts: 24 * minute, choice: 1})
+}
+
+func TestSweep_IsRepeatedForLaggingReplica(t *testing.T) {
+	mustPass(t, setup{delayed: true}, replicaSync, event{kind: detach})
+}
+
+func TestBackfill_LeavesNoOldPayloadLast(t *testing.T) {
+	mustPass(t, setup{compacted: true, payload: true, slowPages: true}, oneSync,
+		event{kind: resend},
+		event{kind: write, choice: 1},
+		event{kind: write, at: second, choice: 2})
+}
+
+func TestBackfill_KeepsDelayMessagesOfEarlierRun(t *testing.T) {
+	mustPass(t, setup{delayed: true}, replicaSync,
+		event{kind: write, choice: 1},
+		event{kind: killLeader, at: 5 * second},
+		event{kind: resend, at: 12 * second})
+}
+
+func TestBackfill_KeepsDelayMessagesOfRepair(t *testing.T) {
+	mustPass(t, setup{delayed: true}, replicaSync,
+		event{kind: loseWAL, table: 1},
+		event{kind: write, at: 56 * second, choice: 1},
+		event{kind: rebuild, at: 72 * second})
+}

@@ -1,0 +1,154 @@
+package consumers
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
+)
+
+const pipelineName = "shop"
+
+// operator runs the commands that the status prints, and those that the manual prescribes for a new
+// consumer. The operator knows what was done to the tables on purpose, but nothing about the readers'
+// rows.
+type operator struct {
+	seen     map[string]time.Time // when each problem was first shown, or last acted on
+	rebuilds int
+}
+
+// patience is how long the operator leaves a problem alone.
+const patience = time.Minute
+
+// command reports whether the nodes have accepted a command.
+func (w *world) command(path string, c api.Command) bool {
+	if len(w.Running) == 0 {
+		return false
+	}
+
+	refusal := w.Command(path, c)
+	w.note("%s: %q", c.CommandLine(), refusal)
+	return refusal == ""
+}
+
+// rebuildReader is 'kafkasync consumer rebuild'.
+func (w *world) rebuildReader(r *reader) bool {
+	w.operator.rebuilds++
+	return w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: "*.items", For: r.name})
+}
+
+func approvalOf(table string) api.ForgetTable {
+	return api.ForgetTable{Pipeline: pipelineName, Table: table, Truncate: true}
+}
+
+func (w *world) readerNamed(name string) *reader {
+	return *slicesx.Find(w.readers, func(r *reader) bool { return r.name == name })
+}
+
+func (w *world) operate(status *api.Status) {
+	for _, r := range w.readers {
+		// With backfill: gaps, the manual has a new consumer rebuilt by hand.
+		if r.isRunning() && !r.loaded {
+			r.loaded = !w.plan.onlyGaps || w.rebuildReader(r)
+		}
+		r.listed = r.listed || r.loaded && slices.ContainsFunc(status.Consumers, func(c api.Consumer) bool { return c.Group == r.name })
+	}
+
+	seen := map[string]time.Time{}
+	for i := range status.Conditions {
+		c := &status.Conditions[i]
+		id := c.ProblemIDs()[0]
+
+		since, known := w.operator.seen[id]
+		if known && time.Since(since) >= patience {
+			w.followFix(status, c)
+			known = false
+		}
+		if !known {
+			since = time.Now()
+		}
+		seen[id] = since
+	}
+	w.operator.seen = seen
+}
+
+func (w *world) followFix(status *api.Status, c *api.Condition) {
+	switch c.Kind {
+	case condition.Expired:
+		w.rebuildAfterLoss(status, w.readerNamed(c.Names[0]))
+	case condition.Idle:
+		w.skipMessageOfDroppedTable(status, w.readerNamed(c.Names[0]))
+	case condition.LostDelays:
+		if len(w.emptied) == 0 && w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: "*.items"}) {
+			w.operator.rebuilds++
+			w.command("acknowledge", api.Acknowledge{})
+		}
+	default:
+		w.approveDeletes(c)
+	}
+}
+
+func (w *world) rebuildAfterLoss(status *api.Status, r *reader) {
+	loss := slicesx.Find(status.ExpiredConsumers, func(c api.ExpiredConsumer) bool { return c.Group == r.name })
+	if !r.isRunning() || time.Since(r.started) < patience {
+		return // starting it is the first step of the fix
+	}
+
+	w.judgeRequestForRebuild(loss)
+	w.rebuildReader(r)
+}
+
+// skipMessageOfDroppedTable is 'kafkasync consumer skip', whose row "may stay stale".
+func (w *world) skipMessageOfDroppedTable(status *api.Status, r *reader) {
+	at := slicesx.Find(status.Consumers, func(c api.Consumer) bool { return c.Group == r.name }).Stalled
+	if !r.isRunning() || time.Since(r.started) < patience || at == nil {
+		return
+	}
+
+	w.judgeBlockedReader(r, at)
+	if r.kind == library || !w.catalog.wasDropped(at.Table) {
+		return // a Sync must reach the truncate by itself
+	}
+	w.note("%s skips %+v", r.name, *at)
+
+	r.stop(false)
+	defer r.start()
+	if g := w.Kafka.Topics.Group(r.name); g.Committed(at.Topic, at.Partition) <= at.Offset {
+		report := g.CommittedMetadata(at.Topic, at.Partition)
+		g.SetCommitted(rdkafka.Position{Topic: at.Topic, Partition: at.Partition, Offset: at.Offset + 1, Metadata: report})
+	}
+}
+
+// approveDeletes runs the printed approvals, except for a table whose restore has failed.
+func (w *world) approveDeletes(c *api.Condition) {
+	isPrinted := func(command api.Command) bool { return strings.Contains(c.Fix, command.CommandLine()) }
+
+	for _, table := range tableNames {
+		if approval := approvalOf(table); isPrinted(approval) {
+			w.command("tables/forget", approval)
+		}
+
+		approval := api.StartBackfill{Pipeline: pipelineName, Table: table}
+		if isPrinted(approval) && w.emptied[table].IsZero() {
+			w.operator.rebuilds++
+			w.command("backfills", approval)
+		}
+	}
+
+	// For several tables, the status prints a dry run.
+	all := approvalOf("*.*")
+	if dryRun := (api.ForgetTable{Pipeline: all.Pipeline, Table: all.Table, Truncate: true, DryRun: true}); isPrinted(dryRun) {
+		w.command("tables/forget", all)
+	}
+}
+
+// announcesRepair reports whether the status says that work for the consumers is yet to come.
+func announcesRepair(status *api.Status) bool {
+	return slices.ContainsFunc(status.Gaps, func(g api.Gap) bool { return g.Closing }) ||
+		slices.ContainsFunc(status.Backfills, func(b api.Backfill) bool { return b.Ended == nil }) ||
+		len(status.Pipelines[0].Notes) > 0 // of a dropped table's truncate
+}
