@@ -48,8 +48,9 @@ type consumerMonitor struct {
 	letters   letterMonitor
 	lagErrors wait.ErrorDeduper
 
-	last      []kafka.Group                          // as last seen; only run uses it
-	unchecked atomic.Pointer[api.UncheckedConsumers] // nil if the last poll has missed nothing
+	last       []kafka.Group                          // as last seen; only run uses it
+	memberless memberlessCommits                      // likewise
+	unchecked  atomic.Pointer[api.UncheckedConsumers] // nil if the last poll has missed nothing
 }
 
 // groupSnapshot is the state of a group at the last poll.
@@ -82,6 +83,7 @@ func (c *consumerMonitor) run(ctx context.Context) {
 			c.unchecked.Store(nil)
 			c.seen = nil
 			c.last = nil
+			c.memberless = nil
 			c.lags = lagMeter{reader: c.lags.reader}
 			c.letters.topics = nil
 			next = began
@@ -118,6 +120,7 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	}
 
 	c.shareTopics.Store(&listing.ShareTopics)
+	c.memberless = c.memberless.markRunning(listing.Groups, time.Now())
 
 	isAnswered := func(g kafka.Group) bool { return !slices.Contains(listing.Unanswered, g.Name) }
 	c.last = slices.Concat(listing.Groups, slicesx.WithoutFunc(c.last, isAnswered))
