@@ -14,18 +14,17 @@ import (
 //
 // A delay message of the sweep would not help, because it looks below the same version. So a backfill
 // whose sweep has come early sends a second one, a number higher, once the replica has caught up with
-// the backfill's start. That reloads only what the first one has reloaded, and so needs no guard.
+// the backfill's start.
 //
 // The backfill is complete meanwhile, and nobody waits for it. Only its record stays.
 
 // secondSweepTime returns when a backfill that has just swept must do so again, or zero.
 func (w *worker) secondSweepTime(bf *Backfill) time.Time {
-	anyRow := &kafkasync.Message{Table: bf.Table, Delay: w.Router.DelayOfConsumers(bf.Table)}
-	due := bf.Began.Add(anyRow.Delay)
+	due := bf.Began.Add(w.Router.DelayOfConsumers(bf.Table))
 	isForStore := bf.Kind == Load || bf.Tenants != nil // a store waits for its replica
 
 	// Before the initial snapshot, consumers have only the rows that they have had changes of.
-	hasNoStaleRows := bf.IsInitialLoad() && !w.copier.out.IsRowAwaitingDelayMessage(anyRow)
+	hasNoStaleRows := bf.IsInitialLoad() && !w.copier.out.IsRowAwaitingDelayMessage(&kafkasync.Message{Table: bf.Table})
 
 	if isForStore || hasNoStaleRows || !time.Now().Before(due) {
 		return time.Time{}
@@ -68,11 +67,7 @@ func (w *worker) sendSecondSweep(ctx context.Context) bool {
 	record.SweepAgainAt = time.Time{}
 
 	w.flushBatch(ctx) // its rows would grow old
-	w.copier.renewConnectionIfWorn()
-
-	second := record
-	second.Since++
-	if err := w.copier.publishSweep(ctx, &second); err != nil {
+	if err := w.publishSecondSweep(ctx, record); err != nil {
 		w.Logger.WarnContext(ctx, "the second sweep of a backfill could not be sent; retrying", "table", record.Table, "err", err)
 		w.copier.disconnect()
 		record.SweepAgainAt = time.Now().Add(w.Timing.RetryRefusedAfter)
@@ -83,4 +78,17 @@ func (w *worker) sendSecondSweep(ctx context.Context) bool {
 		w.Logger.DebugContext(ctx, "a second sweep could not be saved, and will be repeated", "table", record.Table, "err", err)
 	}
 	return true
+}
+
+// publishSecondSweep sends nothing if rows may have vanished since the first one, as in a failed
+// restore. A group that has missed the backfill would delete them all. The gap's repair sweeps
+// instead, under the delete guard.
+func (w *worker) publishSecondSweep(ctx context.Context, bf Backfill) error {
+	if view := w.Repository.View(); view.hasMissedChanges(bf.Table) {
+		return nil
+	}
+
+	w.copier.renewConnectionIfWorn()
+	bf.Since++
+	return w.copier.publishSweep(ctx, &bf)
 }
