@@ -80,9 +80,9 @@ func (w *worker) discardRowsOfDroppedTables(p *partition, b *batch) {
 
 // searchForDrops reads ahead of a batch that keeps failing. An outage fails all partitions, so the
 // process searches in one at a time, and reads each message once.
-func (w *worker) searchForDrops(ctx context.Context, p *partition, b *batch) {
+func (w *worker) searchForDrops(ctx context.Context, p *partition, b *batch) (searched bool) {
 	if !w.traits.isSync || w.cfg.LoadOffset != nil || !w.searching.TryLock() {
-		return
+		return false
 	}
 	defer w.searching.Unlock()
 
@@ -109,6 +109,7 @@ func (w *worker) searchForDrops(ctx context.Context, p *partition, b *batch) {
 	if err != nil {
 		w.log.DebugContext(ctx, "the search for the truncates of dropped tables has ended early", "topic", p.Topic, "err", err)
 	}
+	return true
 }
 
 // tailOptions returns the options for reading a topic beside the group.

@@ -52,10 +52,10 @@ func (w *worker) retryUntilDone(ctx context.Context, p *partition, b *batch) boo
 	defer release()
 	b.handler = handler
 
-	began := time.Now()
+	searchAt := time.Now().Add(stuckAfter)
 	for n := 1; ; n++ {
-		if time.Since(began) >= stuckAfter {
-			w.searchForDrops(ctx, p, b)
+		if time.Now().After(searchAt) && w.searchForDrops(ctx, p, b) {
+			searchAt = time.Now().Add(stuckAfter)
 		}
 
 		err := w.attemptAndBury(ctx, p, b)
