@@ -23,7 +23,7 @@ type catalog struct {
 
 	mu      sync.Mutex
 	history map[string][]tableState // the oldest first
-	gaps    []source.Gap            // of departed partitions; they leave once they are stored
+	gaps    []source.Gap            // of DDL; they leave once they are stored
 	lastID  int64
 	changes int
 }
@@ -126,18 +126,14 @@ func (c *catalog) commit(table string, tx sourcetest.Tx, logged bool) {
 	}
 }
 
-// detach removes rows as a departing partition does.
-func (c *catalog) detach(table string, ids []int64) {
-	var tx sourcetest.Tx
-	for _, id := range ids {
-		tx = append(tx, step(sourcetest.Delete, table, id, ""))
-	}
+// alter changes rows as DDL does: the log lacks them, and the catalog shows a gap.
+func (c *catalog) alter(table string, tx sourcetest.Tx, kind source.GapKind) {
 	c.commit(table, tx, false)
 	c.db.Commit(nil) // the DDL moves the end of the log
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.gaps = append(c.gaps, source.Gap{Table: table, To: c.db.EndPosition(), Kind: source.GapPartition, Cause: "a partition has left"})
+	c.gaps = append(c.gaps, source.Gap{Table: table, To: c.db.EndPosition(), Kind: kind, Cause: "DDL"})
 }
 
 func (c *catalog) unstoredGaps() []source.Gap {

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/sim"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -21,6 +22,7 @@ const (
 	create        eventKind = "create"
 	drop          eventKind = "drop"
 	detach        eventKind = "detach"
+	migrate       eventKind = "migrate"
 	loseWAL       eventKind = "lose WAL"
 	failRestore   eventKind = "fail restore"
 	resend        eventKind = "resend"
@@ -57,6 +59,7 @@ func eventKinds() []kindOfEvent {
 		{kind: create, weight: 1, fits: always, strike: (*world).create, resends: 1},
 		{kind: drop, weight: 1, fits: uncompacted, strike: (*world).drop},
 		{kind: detach, weight: 2, fits: always, strike: (*world).detach, resends: 1},
+		{kind: migrate, weight: 1, fits: always, strike: (*world).migrate, resends: 1},
 		{kind: loseWAL, weight: 1, fits: always, strike: (*world).loseWAL, resends: 1},
 		{kind: failRestore, weight: 1, fits: always, strike: (*world).failRestore, resends: 2},
 
@@ -164,15 +167,30 @@ func (w *world) detach(e event) bool {
 		return false
 	}
 
-	w.noteUnlogged(table, ids[:2])
-	w.catalog.detach(table, ids[:2])
+	var tx sourcetest.Tx
+	for _, id := range ids[:2] {
+		tx = append(tx, step(sourcetest.Delete, table, id, ""))
+		w.unlogged[rowKey{table, id}] = true
+	}
+
+	w.catalog.alter(table, tx, source.GapPartition)
 	return true
 }
 
-func (w *world) noteUnlogged(table string, ids []int64) {
-	for _, id := range ids {
-		w.unlogged[rowKey{table, id}] = true
+// migrate rewrites a column.
+func (w *world) migrate(e event) bool {
+	table, inUse := w.tableOf(e)
+	if !inUse {
+		return false
 	}
+
+	var tx sourcetest.Tx
+	for _, id := range w.idsOf(table) {
+		tx = append(tx, step(sourcetest.Update, table, id, fmt.Sprint("migration ", w.catalog.changes)))
+	}
+
+	w.catalog.alter(table, tx, source.GapColumns)
+	return true
 }
 
 // loseSlot also moves the end of the log, as a server does without any change of a row.

@@ -104,7 +104,13 @@ func TestBackfill_KeepsDelayMessagesOfEarlierRun(t *testing.T) {
 
 func TestBackfill_KeepsDelayMessagesOfRepair(t *testing.T) {
 	mustPass(t, setup{delayed: true}, replicaSync,
-		event{kind: loseWAL, table: 1},
-		event{kind: write, at: 56 * second, choice: 1},
-		event{kind: rebuild, at: 72 * second})
+		event{kind: migrate},
+		event{kind: rebuild, at: 10 * second})
+}
+
+// The reader has not had the rows of the backfill, so a second sweep would reload them all.
+func TestSweep_IsNotRepeatedAfterFailedRestore(t *testing.T) {
+	mustPass(t, setup{delayed: true}, oneSync,
+		event{kind: resend},
+		event{kind: failRestore, at: 10 * second})
 }

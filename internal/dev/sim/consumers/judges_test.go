@@ -137,20 +137,10 @@ func (w *world) judgeRemoval(r *reader, table string, id int64) {
 	w.fail(harmless, "%s has removed the row %d of %s, which exists", r.name, id, table)
 }
 
-// judgeFailedRestore looks for a sweep or a truncate since a table was emptied. A backfill that had
-// found the rows may still end.
+// judgeFailedRestore looks for a sweep since a table was emptied.
 func (w *world) judgeFailedRestore(table string) {
-	since := w.emptied[table]
-	backfills := map[int64]bool{} // the seqs after which a backfill has found rows
-
 	for _, m := range w.Kafka.Records() {
-		if m.Table != table || m.Op != kafkasync.Refreshed || m.Sweep == 0 {
-			continue
-		}
-
-		isEarlier := m.Committed.Before(since.Add(5 * time.Second))
-		backfills[m.Sweep] = backfills[m.Sweep] || isEarlier
-		if !backfills[m.Sweep] && !backfills[m.Sweep-1] {
+		if m.Table == table && m.Sweep != 0 && m.Committed.After(w.emptied[table]) {
 			w.fail(harmless, "got a sweep of %s for %q, whose restore has failed", table, m.For)
 		}
 	}

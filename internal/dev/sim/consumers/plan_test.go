@@ -116,9 +116,27 @@ func drawPlan(seed uint64) plan {
 			choice: random.Uint64N(1000),
 		})
 	}
+
+	// Two cases still need more than the status prints, so drops and losses do not meet there. The
+	// nodes do not watch a topic without a table. And a frozen reader that has lost its offsets cannot
+	// skip the messages of a dropped table.
+	if !p.sharedTopic || p.hasFrozenReader() {
+		if !p.compacted && oneIn(3) {
+			p.events = slices.DeleteFunc(p.events, event.losesMessages)
+		} else {
+			p.events = slices.DeleteFunc(p.events, func(e event) bool { return e.kind == drop })
+		}
+	}
+
 	slices.SortStableFunc(p.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
 	return p
 }
+
+func (p plan) hasFrozenReader() bool {
+	return slices.ContainsFunc(p.readers, func(r readerSpec) bool { return r.kind == frozen })
+}
+
+func (e event) losesMessages() bool { return describe(e.kind).losesMessages }
 
 func (s setup) delay() time.Duration {
 	if s.delayed {

@@ -13,7 +13,7 @@ import (
 // After a change of what the seeds draw, the gate may need other ones to cover every feature.
 func TestConsumers_PassJudges(t *testing.T) {
 	covered := map[string]bool{}
-	for _, seed := range []uint64{7, 9, 16, 18, 22, 33, 35, 36, 38} {
+	for _, seed := range []uint64{6, 7, 9, 10, 12, 14, 16, 17, 18, 29, 30} {
 		struck := playSeed(t, seed).struck
 
 		for feature, isDrawn := range drawPlan(seed).features() {
@@ -46,7 +46,7 @@ func (p plan) features() map[string]bool {
 		"compaction": p.compacted, "a payload": p.payload, "a delay": p.delayed,
 		"backfill: gaps": p.onlyGaps, "notices: resend": p.resends, "slow pages": p.slowPages,
 
-		"a frozen reader": has(func(r readerSpec) bool { return r.kind == frozen }),
+		"a frozen reader": p.hasFrozenReader(),
 		"a late reader":   has(func(r readerSpec) bool { return r.startsAt > 0 }),
 		"a replica":       has(func(r readerSpec) bool { return r.fromReplica }),
 		"Isolate":         has(func(r readerSpec) bool { return r.isolates }),

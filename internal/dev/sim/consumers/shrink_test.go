@@ -41,7 +41,7 @@ func playSeed(t *testing.T, seed uint64) outcome {
 	numbers := strings.Join(slicesx.Map(kept, strconv.Itoa), ",")
 	t.Log(result.log)
 	t.Errorf("seed %d: %s\n%s\nto repeat this, with goroutines in other orders:\n"+
-		"%s=%d %s=%s, go test -run '^TestConsumers_PassJudgesWithFreshSeeds$' ./internal/dev/sim/consumers",
+		"%s=%d %s=%s go test -run '^TestConsumers_PassJudgesWithFreshSeeds$' ./internal/dev/sim/consumers",
 		seed, result.verdict, drawn.with(kept), tier.SeedVariable, seed, eventsVariable, numbers)
 	return result
 }

@@ -132,9 +132,7 @@ func (w *world) begin() {
 // warmUp returns the time before the first event. The manual promises reports of losses only for a
 // group of another client that has been in use for an hour.
 func (w *world) warmUp() time.Duration {
-	hasFrozen := slices.ContainsFunc(w.readers, func(r *reader) bool { return r.kind == frozen })
-	canLose := slices.ContainsFunc(w.plan.events, func(e event) bool { return describe(e.kind).losesMessages })
-	if hasFrozen && canLose {
+	if w.plan.hasFrozenReader() && slices.ContainsFunc(w.plan.events, event.losesMessages) {
 		return time.Hour + time.Minute
 	}
 	return time.Minute
