@@ -11,12 +11,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
-// Messages outlive a dropped table, and no row can be loaded for them. A Sync passes them if its Load
-// says so. Otherwise it fails until the table's truncate is in Kafka, and then finds that behind them.
+// Messages outlive a dropped table, and no row can be loaded for them. A Sync passes them if its
+// Load says so. Otherwise it fails until the table's truncate is in Kafka, and then finds that
+// behind them.
 
 // TableGone returns the error with which Sync.Load says that its table does not exist. Sync then
-// passes the messages, and deletes nothing: the table's truncate follows, or else the rows of a table
-// that has taken its name. err is the database's error.
+// passes the messages, and deletes nothing: the table's truncate follows, or else the rows of a
+// table that has taken its name. err is the database's error.
 func TableGone(err error) error { return &tableGoneError{err} }
 
 type tableGoneError struct{ err error }

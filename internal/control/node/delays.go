@@ -54,8 +54,8 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	return made, err
 }
 
-// droppedTables returns the tables that await their truncate, or have had it. A renamed table is not
-// among them, because its consumers may load from the new name.
+// droppedTables returns the tables that await their truncate, or have had it. A renamed table is
+// not among them, because its consumers may load from the new name.
 func (n *Node) droppedTables() map[delayer.Table]bool {
 	dropped := map[delayer.Table]bool{}
 	for _, p := range n.raft.Status().Pipelines {

@@ -17,8 +17,9 @@ import (
 // topic gets no other automatic rebuild until the state is empty again, because a consumer that
 // cannot keep up with one rebuild would otherwise cause them forever.
 //
-// Only a rebuild ends a loss. Once all of its backfills are stored, it is complete when none of them
-// remains unfinished, canceled or failed. So it does not matter how soon their records are pruned.
+// Only a rebuild ends a loss. Once all of its backfills are stored, it is complete when none of
+// them remains unfinished, canceled or failed. So it does not matter how soon their records are
+// pruned.
 type rebuildState string
 
 const (

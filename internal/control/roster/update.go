@@ -57,8 +57,8 @@ func (r *Roster) Update(ctx context.Context, poll *Poll) (left Unwatched, _ erro
 		seen[g.Name] = r.seen[g.Name].next(g, sweeps, now)
 	}
 
-	// This one first reads the backfills during the edit. Before that, a new leader may lack some, and
-	// would take their rebuild for complete.
+	// This one first reads the backfills during the edit. Before that, a new leader may lack some,
+	// and would take their rebuild for complete.
 	with := r.newRebuilder()
 	reported := r.Expired()
 	err := r.edit(ctx, func(entries entrySet) {

@@ -254,9 +254,9 @@ func (c *copier) buildPageMessages(ctx context.Context, bf *Backfill, firstSeq i
 	return nil
 }
 
-// mayReplicaLackChanges returns whether a message comes within its delay of changes that have caused
-// a backfill: missed ones, or ones to another table. That may be another backfill of the table, whose
-// delay messages the later one outranks.
+// mayReplicaLackChanges returns whether a message comes within its delay of changes that have
+// caused a backfill: missed ones, or ones to another table. That may be another backfill of the
+// table, whose delay messages the later one outranks.
 func (c *copier) mayReplicaLackChanges(bf *Backfill) func(*kafkasync.Message) bool {
 	var caused time.Time
 	if len(bf.Gaps) > 0 || bf.Kind.CarriesChanges() {

@@ -24,8 +24,8 @@ const (
 	Rebuild Kind = "rebuild"
 	// AutoRebuild is a whole table for a consumer that the leader has found to lack messages.
 	AutoRebuild Kind = "auto-rebuild"
-	// Truncate is the part of a rebuild for a dropped table. It reads no rows: package drop repeats the
-	// table's truncate for the group.
+	// Truncate is the part of a rebuild for a dropped table. It reads no rows: package drop repeats
+	// the table's truncate for the group.
 	Truncate Kind = "truncate"
 	// Load is a whole table for a store that has no documents to lose, or the approval to lose them.
 	Load Kind = "load"

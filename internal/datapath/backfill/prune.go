@@ -26,7 +26,8 @@ func (s *schedule) pruneBackfills(ctx context.Context, view *View) {
 	const (
 		kept    = 20
 		watched = time.Minute
-		// A leader takes a rebuild without a record for complete, so a failure must outlast an outage.
+		// A leader takes a rebuild without a record for complete, so a failure must outlast an
+		// outage.
 		failureKept = 24 * time.Hour
 	)
 

@@ -98,7 +98,8 @@ func (w *worker) sweepSmallTable(ctx context.Context, bf *Backfill, t *turn) err
 // There are two reasons:
 //   - The row awaits a delay message. The sweep has a higher sequence number, so consumers that
 //     compare versions will reject that message.
-//   - The row is for all groups of a compacted topic. Its last record must not be one that they skip.
+//   - The row is for all groups of a compacted topic. Its last record must not be one that they
+//     skip.
 func mustFollowSweep(bf *Backfill, row *kafkasync.Message) bool {
 	return row.Delay > 0 || row.For != bf.For
 }

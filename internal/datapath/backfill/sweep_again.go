@@ -9,12 +9,12 @@ import (
 )
 
 // A consumer may load its rows from a replica that lags by less than the rule's delay. A sweep then
-// finds rows there that are gone, and stores them with its own version. That also outranks the delay
-// messages of their deletes.
+// finds rows there that are gone, and stores them with its own version. That also outranks the
+// delay messages of their deletes.
 //
-// A delay message of the sweep would not help, because it looks below the same version. So a backfill
-// whose sweep has come early sends a second one, a number higher, once the replica has caught up with
-// the backfill's start.
+// A delay message of the sweep would not help, because it looks below the same version. So a
+// backfill whose sweep has come early sends a second one, a number higher, once the replica has
+// caught up with the backfill's start.
 //
 // The backfill is complete meanwhile, and nobody waits for it. Only its record stays.
 

@@ -33,8 +33,8 @@ func (t *Truncater) repeatForRebuilds(ctx context.Context, run *pipeline.DropRun
 	return errors.Join(errs...)
 }
 
-// repeatForGroup also ends the backfills that must send nothing, as when a table has taken the name.
-// That table is resent to all groups.
+// repeatForGroup also ends the backfills that must send nothing, as when a table has taken the
+// name. That table is resent to all groups.
 func (t *Truncater) repeatForGroup(ctx context.Context, run *pipeline.DropRun, backfills []*backfill.Backfill) error {
 	began := time.Now()
 	wanted := slicesx.Set(slicesx.Map(backfills, func(b *backfill.Backfill) string { return b.Table }))

@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// A backfill reads a row, the row changes, and the backfill publishes the row after that change. The
-// change has the higher seq, but compaction keeps the last record, and with it the old payload.
+// A backfill reads a row, the row changes, and the backfill publishes the row after that change.
+// The change has the higher seq, but compaction keeps the last record, and with it the old payload.
 //
 // So the backfill publishes such a change once more, behind its row. Omitting the row would not do,
 // because the change lacks the large values that it has left alone.

@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// ErrReadAgain means that some rows were not published, because they may have been deleted or changed
-// since they were read. There are three causes:
+// ErrReadAgain means that some rows were not published, because they may have been deleted or
+// changed since they were read. There are three causes:
 //   - The rows were read too long ago.
 //   - Too many rows were deleted or changed in the meantime to track them all.
 //   - A row has a recent tombstone, but cannot safely be omitted.

@@ -57,8 +57,8 @@ type Config struct {
 	// publishes.
 	OpenSink func(context.Context) (sink.Sink, error)
 	Router   Router
-	// KeepsLastPayload reports whether a table's topic is compacted, and has a payload. It is nil if
-	// no table's is.
+	// KeepsLastPayload reports whether a table's topic is compacted, and has a payload. It is nil
+	// if no table's is.
 	KeepsLastPayload func(table string) bool
 	// Owner may be nil if no other program can reach the broker.
 	Owner Owner

@@ -97,7 +97,8 @@ func (w *world) tableOf(e event) (table string, inUse bool) {
 
 func (w *world) idsOf(table string) []int64 { return slices.Sorted(maps.Keys(w.catalog.rowsOf(table))) }
 
-// write changes a few rows within seconds. More would overwrite the rows that a fault has left stale.
+// write changes a few rows within seconds. More would overwrite the rows that a fault has left
+// stale.
 func (w *world) write(e event) bool {
 	random := rand.New(rand.NewPCG(e.choice, 0))
 	for i := range 4 {
@@ -230,7 +231,8 @@ func (w *world) failRestore(e event) bool {
 	return true
 }
 
-// resend is a backfill that nothing has asked for. It would approve the deletes of a failed restore.
+// resend is a backfill that nothing has asked for. It would approve the deletes of a failed
+// restore.
 func (w *world) resend(e event) bool {
 	table, inUse := w.tableOf(e)
 	return inUse && w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: table})

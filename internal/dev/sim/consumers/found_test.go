@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Each test here is the shrunk plan of a fault, so that it outlasts a change of what the seeds draw.
+// Each test here is a small plan for one fault, so that it outlasts a change of what the seeds
+// draw.
 
 func mustPass(t *testing.T, s setup, readers []readerSpec, events ...event) {
 	t.Helper()

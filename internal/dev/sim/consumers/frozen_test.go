@@ -11,10 +11,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
-// This is a consumer in another language, as the manual of v0.12 describes it. It shares no code with
-// the library, and must not follow later changes of the manual: such programs are in use.
+// This is a consumer in another language, as the manual of v0.12 describes it. It shares no code
+// with the library, and must not follow later changes of the manual: such programs are in use.
 
-// runFrozen handles one record at a time. It resets to the earliest offset, and commits no metadata.
+// runFrozen handles one record at a time. It resets to the earliest offset, and commits no
+// metadata.
 func (r *reader) runFrozen(ctx context.Context, broker sim.Broker) error {
 	member, _, _ := broker.Join(ctx) // it never fails
 	defer member.Close()

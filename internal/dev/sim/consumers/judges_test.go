@@ -19,13 +19,13 @@ import (
 type judge string
 
 const (
-	// truthful: once the status has said "All is well" for statedTime, and announces no repair, each
-	// reader equals its tables.
+	// truthful: once the status has said "All is well" for statedTime, and announces no repair,
+	// each reader equals its tables.
 	truthful judge = "true"
 	// live: after the last event, that state is reached, with no command but the documented ones.
 	live judge = "live"
-	// harmless: no repair removes a row that exists, a failed restore empties nothing, and one table's
-	// trouble delays no other.
+	// harmless: no repair removes a row that exists, a failed restore empties nothing, and one
+	// table's trouble delays no other.
 	harmless judge = "harmless"
 	// cheap: the messages and the restarts stay within a bound that follows from the events.
 	cheap judge = "cheap"
@@ -101,8 +101,8 @@ func (w *world) judgeRows() {
 
 // judgeLastRecords is the reader that keeps each key's last record, whatever its headers say.
 //
-// It knows no sweeps, so it keeps a row whose delete has had no message. With backfill: gaps, nobody
-// has asked for the old rows on its behalf.
+// It knows no sweeps, so it keeps a row whose delete has had no message. With backfill: gaps,
+// nobody has asked for the old rows on its behalf.
 func (w *world) judgeLastRecords(table string, want rows) {
 	got := rows{}
 	for p := range int32(sim.Partitions) {
@@ -127,7 +127,8 @@ func (w *world) judgeLastRecords(table string, want rows) {
 	}
 }
 
-// judgeRemoval sees each row that a reader removes. A replica may lack a row that was just restored.
+// judgeRemoval sees each row that a reader removes. A replica may lack a row that was just
+// restored.
 func (w *world) judgeRemoval(r *reader, table string, id int64) {
 	for ago := time.Duration(0); ago <= replicaLag; ago += time.Second {
 		if w.catalog.rowsAgo(table, ago)[id] == "" {
@@ -170,8 +171,8 @@ func (w *world) judgeBlockedReader(r *reader, at *api.StalledMessage) {
 	}
 }
 
-// judgeDelayMessages objects to those of a table that the nodes know to be dropped. They would block
-// a reader that has kept up. A node that was killed may not know yet.
+// judgeDelayMessages objects to those of a table that the nodes know to be dropped. They would
+// block a reader that has kept up. A node that was killed may not know yet.
 func (w *world) judgeDelayMessages(status *api.Status) {
 	records := w.Kafka.Records()
 	for table, from := range w.judges.droppedAt {
@@ -203,7 +204,8 @@ func (w *world) judgeCost(status *api.Status) {
 		w.fail(cheap, "got %d messages, want at most %d", got, bound)
 	}
 
-	// A pipeline retries for a minute before it recovers from lost WAL, and each leader starts over.
+	// A pipeline retries for a minute before it recovers from lost WAL, and each leader starts
+	// over.
 	const perLoss = 20
 	losses, kills := w.struck[loseWAL]+w.struck[failRestore], w.struck[killLeader]
 	runs := 2 + 2*(kills+w.struck[deleteTopic]+w.struck[drop]) + perLoss*(losses+min(losses, 1)*kills)

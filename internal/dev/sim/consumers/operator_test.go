@@ -14,8 +14,8 @@ import (
 const pipelineName = "shop"
 
 // operator runs the commands that the status prints, and those that the manual prescribes for a new
-// consumer. The operator knows what was done to the tables on purpose, but nothing about the readers'
-// rows.
+// consumer. The operator knows what was done to the tables on purpose, but nothing about the
+// readers' rows.
 type operator struct {
 	seen     map[string]time.Time // when each problem was first shown, or last acted on
 	rebuilds int

@@ -48,7 +48,8 @@ type readerSpec struct {
 	saysGone    bool // its Load returns consumer.TableGone
 }
 
-// event is something that happens to the world. Each kind ignores the fields that it has no use for.
+// event is something that happens to the world. Each kind ignores the fields that it has no use
+// for.
 type event struct {
 	kind   eventKind
 	at     time.Duration
@@ -118,8 +119,8 @@ func drawPlan(seed uint64) plan {
 	}
 
 	// Two cases still need more than the status prints, so drops and losses do not meet there. The
-	// nodes do not watch a topic without a table. And a frozen reader that has lost its offsets cannot
-	// skip the messages of a dropped table.
+	// nodes do not watch a topic without a table. And a frozen reader that has lost its offsets
+	// cannot skip the messages of a dropped table.
 	if !p.sharedTopic || p.hasFrozenReader() {
 		if !p.compacted && oneIn(3) {
 			p.events = slices.DeleteFunc(p.events, event.losesMessages)

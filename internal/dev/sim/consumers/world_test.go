@@ -48,7 +48,8 @@ type outcome struct {
 	log     string
 }
 
-// play runs a plan in a new world. A verdict does not fail the test, so that the plan can be shrunk.
+// play runs a plan in a new world. A verdict does not fail the test, so that the plan can be
+// shrunk.
 func play(t *testing.T, p plan) (result outcome) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
