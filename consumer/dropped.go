@@ -11,12 +11,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 )
 
-// Messages outlive a dropped table, and no row can be loaded for them. A Sync passes them if its Load
-// says so. Otherwise it fails until the table's truncate is in Kafka, and then finds that behind them.
+// Messages outlive a dropped table, and no row can be loaded for them. A Sync passes them if its
+// Load says so. Otherwise it fails until the table's truncate is in Kafka, and then finds that
+// behind them.
 
 // TableGone returns the error with which Sync.Load says that its table does not exist. Sync then
-// passes the messages, and deletes nothing: the table's truncate follows, or else the rows of a table
-// that has taken its name. err is the database's error.
+// passes the messages, and deletes nothing: the table's truncate follows, or else the rows of a
+// table that has taken its name. err is the database's error.
 func TableGone(err error) error { return &tableGoneError{err} }
 
 type tableGoneError struct{ err error }
@@ -80,9 +81,9 @@ func (w *worker) discardRowsOfDroppedTables(p *partition, b *batch) {
 
 // searchForDrops reads ahead of a batch that keeps failing. An outage fails all partitions, so the
 // process searches in one at a time, and reads each message once.
-func (w *worker) searchForDrops(ctx context.Context, p *partition, b *batch) {
+func (w *worker) searchForDrops(ctx context.Context, p *partition, b *batch) (searched bool) {
 	if !w.traits.isSync || w.cfg.LoadOffset != nil || !w.searching.TryLock() {
-		return
+		return false
 	}
 	defer w.searching.Unlock()
 
@@ -109,6 +110,7 @@ func (w *worker) searchForDrops(ctx context.Context, p *partition, b *batch) {
 	if err != nil {
 		w.log.DebugContext(ctx, "the search for the truncates of dropped tables has ended early", "topic", p.Topic, "err", err)
 	}
+	return true
 }
 
 // tailOptions returns the options for reading a topic beside the group.
