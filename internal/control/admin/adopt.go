@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
@@ -19,7 +20,7 @@ import (
 // Name is the ownership of the config file's name. It is implemented by *installation.Name.
 type Name interface {
 	Rival(ctx context.Context) (installation.Owner, error)
-	Succeed(ctx context.Context) error
+	Succeed(ctx context.Context) (owners int, _ error)
 	TakeOver(ctx context.Context) error
 }
 
@@ -143,8 +144,14 @@ func (a *adoption) effects() (sentences []string) {
 // executeAdoption takes the name last. After a crash before that, the pipelines stop again, and the
 // command can be repeated. In the reverse order they would start without their gaps.
 func (op *Operator) executeAdoption(ctx context.Context, plan adoption) error {
-	if err := op.Name.Succeed(ctx); err != nil {
+	owners, err := op.Name.Succeed(ctx)
+	if err != nil {
 		return cluster.RefusalIfNoLeader(err)
+	}
+	if plan.takesName() {
+		if err := op.outrankFormerOwners(ctx, owners); err != nil {
+			return err
+		}
 	}
 
 	for _, p := range plan.pipelines {
@@ -165,6 +172,24 @@ func (op *Operator) executeAdoption(ctx context.Context, plan adoption) error {
 		}
 		if err := op.submitToSupervisor(ctx, p.Pipeline, func(context.Context, *raftstate.Lease) error { return nil }); err != nil {
 			return fmt.Errorf("restarting pipeline %s: %w", p.Name, err)
+		}
+	}
+	return nil
+}
+
+// seqLeadPerOwner is how far ahead of the clock a former owner's seq may be. It follows the clock,
+// but each restart of a pipeline skips up to a minute.
+const seqLeadPerOwner = time.Hour
+
+// outrankFormerOwners makes all pipelines continue above the seq of the name's owners so far. Targets
+// and consumers would ignore a lower one. Each of those owners has done the same.
+func (op *Operator) outrankFormerOwners(ctx context.Context, owners int) error {
+	floor := time.Now().Add(time.Duration(owners) * seqLeadPerOwner).UnixMicro()
+	raise := func(ctx context.Context, l *raftstate.Lease) error { return l.ReserveSequenceNumbersUpTo(ctx, floor) }
+
+	for i := range op.Pipelines {
+		if err := op.submitToSupervisor(ctx, &op.Pipelines[i], raise); err != nil {
+			return fmt.Errorf("raising the seq of pipeline %s: %w", op.Pipelines[i].Name, err)
 		}
 	}
 	return nil

@@ -17,7 +17,7 @@ const (
 	//
 	// Reservations are short in case the Raft state is wiped. Numbering then restarts at the
 	// current time, so new numbers may be lower than old ones until the clock passes the end of the
-	// last reservation.
+	// last reservation. An adoption therefore skips ahead.
 	reservationMicros = int64(60 * time.Second / time.Microsecond)
 	minReservedMicros = int64(30 * time.Second / time.Microsecond)
 	// Consumers in other languages may parse numbers as float64, which is exact only up to 2^53.

@@ -102,6 +102,38 @@ func TestInstallations_OnlyOwnerOfNamePublishesThroughRandomEvents(t *testing.T)
 	})
 }
 
+// Each restart puts an owner's seq further ahead of the clock.
+func TestAdopt_ContinuesAboveSeqOfFormerOwner(t *testing.T) {
+	sim.Run(t, "", func(owner *sim.Cluster) {
+		other := newNeighbor(owner, "kafkasync")
+		defer other.Shutdown()
+		owner.AwaitPublished(time.Minute)
+		other.Start("a", "b", "c")
+
+		for range 2 {
+			for range 3 {
+				owner.Execute("a", "pipelines/shop/pause", api.Pause{})
+				owner.Execute("a", "pipelines/shop/resume", api.Resume{})
+				owner.Insert(1)
+				sim.Sleep(2 * time.Second)
+			}
+			awaitTakenName(other)
+
+			before := owner.Kafka.Records()
+			last := before[len(before)-1]
+			other.Execute("b", "adopt", api.Adopt{})
+			other.Insert(1)
+			sim.Sleep(20 * time.Second)
+
+			after := owner.Kafka.Records()
+			if got := after[len(after)-1]; got.Installation == last.Installation || got.Seq <= last.Seq {
+				t.Fatalf("got the seq %d of %s, want one of the new owner above %d", got.Seq, got.Installation, last.Seq)
+			}
+			owner, other = other, owner
+		}
+	})
+}
+
 func TestStore_SkipsTruncateOfAnotherInstallation(t *testing.T) {
 	sim.RunStore(t, sim.StoreSetup{OneNode: true}, func(s *sim.StoreCluster) {
 		documents := s.Documents(sim.AllItems)
