@@ -72,6 +72,8 @@ type Publisher interface {
 	ReplicationLag() time.Duration
 	// IsRowAwaitingDelayMessage asks about all rows of m's table if m has no key.
 	IsRowAwaitingDelayMessage(m *kafkasync.Message) bool
+	// Restarted returns when the pipeline's run began, or the zero time for its first.
+	Restarted() time.Time
 	// PublishedInsertCount returns the number of inserts into a table that this process has
 	// published.
 	PublishedInsertCount(table string) uint64

@@ -269,6 +269,11 @@ func (c *copier) mayReplicaLackChanges(bf *Backfill) func(*kafkasync.Message) bo
 	}
 	caused = timex.Later(caused, c.lastRepairs[bf.Table])
 
+	// The changes of the pipeline's earlier runs are unknown. A store waits for its replica.
+	if bf.Kind != Load && c.Router.DelayOfConsumers(bf.Table) > 0 {
+		caused = timex.Later(caused, c.out.Restarted())
+	}
+
 	return func(m *kafkasync.Message) bool { return time.Since(caused) <= m.Delay }
 }
 

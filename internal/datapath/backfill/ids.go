@@ -47,7 +47,7 @@ func (w *worker) publishIDs(ctx context.Context, b *activeBackfill) error {
 
 		m.Seq = nextSeq - 1
 		m.For = c.addresseeOfRows(&b.Backfill)
-		if !c.out.IsRowAwaitingDelayMessage(m) {
+		if !c.mayReplicaLackChanges(&b.Backfill)(m) && !c.out.IsRowAwaitingDelayMessage(m) {
 			m.Delay = 0
 		}
 	}

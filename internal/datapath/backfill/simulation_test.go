@@ -301,6 +301,8 @@ func (o outlet) Publish(ctx context.Context, messages []kafkasync.Message, over 
 	return nil
 }
 
+func (outlet) Restarted() time.Time { return time.Time{} }
+
 func (o outlet) IsRowAwaitingDelayMessage(m *kafkasync.Message) bool {
 	return string(m.Key) == recentKey
 }

@@ -45,6 +45,7 @@ type BackfillPublisher struct {
 	seq             *sequenceAllocator
 	tombstones      *recentTombstones
 	lastChanges     *lastChanges
+	restarted       time.Time
 	recentlyChanged *recentlyChangedRows
 	status          *Status
 	rows            *rowCounter
@@ -59,7 +60,7 @@ type BackfillPublisher struct {
 }
 
 func (p *Pipeline) newBackfillPublisher(
-	lease Lease, stream *publisher, topicIDs map[string]string, fail func(error),
+	lease *runLease, stream *publisher, topicIDs map[string]string, fail func(error),
 ) *BackfillPublisher {
 	return &BackfillPublisher{
 		logEnd:          logEnd{source: p.cfg.Source, newCheck: p.cfg.NewCaughtUpCheck, progress: p.status, start: lease.Position()},
@@ -70,6 +71,7 @@ func (p *Pipeline) newBackfillPublisher(
 		seq:             stream.seq,
 		tombstones:      stream.tombstones,
 		lastChanges:     stream.lastChanges,
+		restarted:       lease.restarted,
 		recentlyChanged: stream.recentlyChanged,
 		status:          p.status,
 		rows:            stream.rows,
@@ -218,6 +220,10 @@ func (p *BackfillPublisher) Close() error {
 	}
 	return p.sink.Close()
 }
+
+// Restarted returns when this run began, or the zero time if it is the pipeline's first. Any row may
+// await a delay message of an earlier run.
+func (p *BackfillPublisher) Restarted() time.Time { return p.restarted }
 
 // IsRowAwaitingDelayMessage reports whether m's row may have changed so recently that the change's
 // message has not yet been delivered a second time. That delay message follows after a few minutes.

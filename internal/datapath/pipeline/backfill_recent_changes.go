@@ -195,17 +195,13 @@ type recentlyChangedRows struct {
 	recent, older atomic.Pointer[rowSet]
 	rotatedAt     time.Time
 	longest       time.Duration // the longest delay of a message so far
-	// earlierRunsEnd is a time before which the pipeline's earlier runs have published all changes.
-	// Any row may be among those.
-	earlierRunsEnd time.Time
 }
 
 // rowSet is a bit set indexed by the hash of a row.
 type rowSet [1 << 16]atomic.Uint64
 
-// newRecentlyChangedRows takes the run's lowest seq. No seq is below the time of its message.
-func newRecentlyChangedRows(firstSeq int64) *recentlyChangedRows {
-	c := &recentlyChangedRows{seed: maphash.MakeSeed(), earlierRunsEnd: time.UnixMicro(firstSeq)}
+func newRecentlyChangedRows() *recentlyChangedRows {
+	c := &recentlyChangedRows{seed: maphash.MakeSeed()}
 	c.recent.Store(new(rowSet))
 	c.older.Store(new(rowSet))
 	return c
@@ -241,10 +237,6 @@ func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
 
 // mayContain reports whether m's row is in the set. Hash collisions can cause false positives.
 func (c *recentlyChangedRows) mayContain(m *kafkasync.Message) bool {
-	if m.Delay > 0 && time.Since(c.earlierRunsEnd) < m.Delay {
-		return true
-	}
-
 	word, bit := c.bitForRow(m)
 	return (c.recent.Load()[word].Load()|c.older.Load()[word].Load())&bit != 0
 }

@@ -215,6 +215,10 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	fresh := held.Position() == ""
 	lease := &runLease{Lease: held, router: p.cfg.Router, drops: p.cfg.Drops, dependents: p.cfg.Dependents, queuePartitions: p.cfg.QueuePartitions}
 	lease.rows = newRowCounter(held)
+	if !fresh {
+		lease.restarted = time.Now()
+	}
+
 	if err := p.cfg.Dependents.SelectTablesToCapture(ctx, lease); err != nil {
 		return err
 	}

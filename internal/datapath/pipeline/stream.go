@@ -47,7 +47,7 @@ func (p *Pipeline) streamChanges(
 		topics:          topics,
 		tombstones:      newRecentTombstones(),
 		lastChanges:     &lastChanges{isKept: p.cfg.KeepsLastPayload},
-		recentlyChanged: newRecentlyChangedRows(lease.FirstMessageSequenceNumber()),
+		recentlyChanged: newRecentlyChangedRows(),
 		touch:           touched,
 		skipped:         skipped,
 		truncates:       newTruncateLog(lease),

@@ -112,6 +112,8 @@ type runLease struct {
 	// mu is held while the list of captured tables is saved. recordGaps reads that list and saves
 	// it again, and could otherwise overwrite a newer list.
 	mu sync.Mutex
+
+	restarted time.Time // when the run began; zero in the first one
 }
 
 // SaveCapturedTables implements source.CaptureState.
