@@ -26,6 +26,7 @@ type DeadLetters struct {
 	Error          string `json:"error,omitempty"`
 	NodesDenied    bool   `json:"nodes_denied,omitempty"`    // an ACL is the cause of Error
 	ConsumerDenied bool   `json:"consumer_denied,omitempty"` // the consumer may not read the topic
+	DeleteDenied   bool   `json:"delete_denied,omitempty"`   // the leader may not delete closed letters
 }
 
 // OpenDeadLetters returns a lower bound of the consumer's open rows. It is 0 only if none is known.

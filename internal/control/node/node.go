@@ -113,6 +113,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		CheckMachine:   parts.CheckMachine,
 		RefusedProcess: func() *kafkasync.Fault { return n.web.RefusedProcess() },
 		NameNotes:      n.name.Notes,
+		OwnsName:       n.name.MayWork,
 		Embedded:       cfg.Embedded,
 		Journal:        n.events,
 		OnGroups:       n.stores.Meter.RecordGroups,

@@ -42,7 +42,7 @@ type Dependencies struct {
 	// address in the http.listen setting.
 	ListenHTTP  func(ctx context.Context) (net.Listener, error)
 	Groups      status.Groups
-	Topics      scan.Reader
+	Topics      scan.Trimmer
 	StoreGroups leader.Groups
 	Raft        raftstate.Config
 	Timing      Timing

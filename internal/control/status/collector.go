@@ -42,7 +42,7 @@ type Config struct {
 	Delays     Delays
 	Stores     Stores
 	Groups     Groups
-	Topics     scan.Reader                 // for the consumers' lag and dead letters
+	Topics     scan.Trimmer                // for the consumers' lag and dead letters
 	ReachKafka func(context.Context) error // returns nil if Kafka answers
 	Logger     *slog.Logger
 
@@ -57,6 +57,8 @@ type Config struct {
 	Embedded      bool // the node uses the embedded broker, whose topics only stores read
 	// NameNotes says why a copy of the config file would go unnoticed. It may be nil.
 	NameNotes func() []string
+	// OwnsName reports whether the installation may write to Kafka. Only Run needs it.
+	OwnsName func() bool
 	// RefusedProcess reports a store process that this node refuses. It may be nil.
 	RefusedProcess func() *kafkasync.Fault
 	// CheckMachine reports a full disk, or a lack of file descriptors. It may be nil.

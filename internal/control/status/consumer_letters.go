@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"time"
@@ -27,10 +28,13 @@ const (
 
 var errTooManyLetterTopics = errors.New("the leader follows at most 100 dead-letter topics, so consumers should share one")
 
-// letterMonitor follows the dead-letter topics that the groups report.
+// letterMonitor follows the dead-letter topics that the groups report, and deletes their closed
+// letters.
 type letterMonitor struct {
-	reader scan.Reader
-	topics map[string]*letterTopic
+	kafka     scan.Trimmer
+	mayDelete func() bool
+	log       *slog.Logger
+	topics    map[string]*letterTopic
 }
 
 type letterTopic struct {
@@ -40,6 +44,9 @@ type letterTopic struct {
 	tried        time.Time
 	err          error // of the last read
 	failingSince time.Time
+
+	deleteTried time.Time
+	deleteErr   error
 }
 
 // letterTopicsOf returns the dead-letter topics of a group, and for each whether the group may not
@@ -71,9 +78,27 @@ func (m *letterMonitor) update(ctx context.Context, groups []kafka.Group) {
 	// The order is random, so that a slow topic does not always use up the time of the same others.
 	for _, t := range topics {
 		if !t.isDenied() || time.Since(t.tried) >= retryDeniedAfter {
-			t.read(ctx, m.reader)
+			t.read(ctx, m.kafka)
+		}
+		if t.err == nil && time.Since(t.deleteTried) >= retryDeniedAfter && m.mayDelete() {
+			m.deleteExpired(ctx, t)
 		}
 	}
+}
+
+func (m *letterMonitor) deleteExpired(ctx context.Context, t *letterTopic) {
+	t.deleteTried = time.Now()
+	expired := t.set.Expired()
+	if len(expired) == 0 {
+		t.deleteErr = nil
+		return
+	}
+
+	err := m.kafka.DeleteRecords(ctx, expired)
+	if err != nil && t.deleteErr == nil {
+		m.log.InfoContext(ctx, "closed dead letters stay in Kafka", "topic", expired[0].Topic, "err", err)
+	}
+	t.deleteErr = err
 }
 
 func (t *letterTopic) read(ctx context.Context, reader scan.Reader) {
@@ -102,6 +127,7 @@ func (m *letterMonitor) status(g *kafka.Group) (all []api.DeadLetters) {
 			Since:          open.Since.UTC(),
 			NodesDenied:    t.isDenied(),
 			ConsumerDenied: denied[name],
+			DeleteDenied:   rdkafka.IsCode(t.deleteErr, ck.ErrTopicAuthorizationFailed),
 		}
 		if t.isDenied() || t.err != nil && time.Since(t.failingSince) >= unreadableAfter {
 			shown.Error = t.err.Error()

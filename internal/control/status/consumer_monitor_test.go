@@ -32,6 +32,8 @@ type monitored struct {
 
 	offsets map[string]int64 // by group, in every partition
 	report  group.Report     // of every group
+
+	isNameTaken bool
 }
 
 func withMonitor(t *testing.T, partitions int, test func(m *monitored)) {
@@ -48,7 +50,7 @@ func withMonitor(t *testing.T, partitions int, test func(m *monitored)) {
 			remember: func(context.Context, roster.Poll) (roster.Unwatched, error) { return roster.Unwatched{}, nil },
 			log:      slog.New(slog.DiscardHandler),
 			lags:     lagMeter{reader: m.scanner},
-			letters:  letterMonitor{reader: m.scanner},
+			letters:  letterMonitor{kafka: m.scanner, mayDelete: func() bool { return !m.isNameTaken }, log: slog.New(slog.DiscardHandler)},
 		}
 		test(m)
 	})
@@ -265,5 +267,33 @@ func TestDeadLetters_AreProblemUntilResolved(t *testing.T) {
 		m.scanner.Refuse(ck.NewError(ck.ErrTopicAuthorizationFailed, "", false))
 		bury("indexer", "4")
 		m.wantProblem(roster.PollEvery, "cannot be read", "grant kafkasync's Kafka user the operation Read on the topic dead")
+	})
+}
+
+func TestDeadLetters_ClosedOnesAreDeletedByOwnerWithACL(t *testing.T) {
+	withMonitor(t, 1, func(m *monitored) {
+		wantRecords := func(want int, note string) {
+			t.Helper()
+			gotNote := health.ConsumerListingNote(m.pass(retryDeniedAfter + roster.PollEvery))
+			if got := len(m.kafka.PartitionRecords("dead", 0)); got != want || gotNote != note {
+				t.Errorf("got %d records and the note %q, want %d and %q", got, gotNote, want, note)
+			}
+			m.wantProblem(roster.PollEvery)
+		}
+
+		m.report.DeadLetters = "dead"
+		m.write("dead", 0, deadletter.ResolutionOfAll("indexer"))
+		wantRecords(1, "")
+
+		<-time.After(deadletter.Retention + time.Hour)
+		m.isNameTaken = true
+		wantRecords(1, "")
+
+		m.isNameTaken = false
+		m.scanner.RefuseDeletes(ck.NewError(ck.ErrTopicAuthorizationFailed, "", false))
+		wantRecords(1, "closed dead letters stay in Kafka until you grant kafkasync's Kafka user the operation Delete on the dead-letter topics")
+
+		m.scanner.RefuseDeletes(nil)
+		wantRecords(0, "")
 	})
 }

@@ -286,7 +286,7 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 		log:      r.Logger,
 		remember: r.updateRoster,
 		lags:     lagMeter{reader: r.Topics},
-		letters:  letterMonitor{reader: r.Topics},
+		letters:  letterMonitor{kafka: r.Topics, mayDelete: r.OwnsName, log: r.Logger},
 		topics: func() map[string]bool {
 			covered := cluster.CapturedTables(r.Peers.Status().Pipelines)
 			topics := map[string]bool{}

@@ -21,9 +21,10 @@ type Set struct {
 	consumer string // the only one whose rows are kept; "" for all
 	seed     maphash.Seed
 
-	reading wait.Mutex // guards the next two fields
-	topicID string
-	read    map[int32]span // by partition
+	reading  wait.Mutex // guards the next three fields
+	topicID  string
+	read     map[int32]span // by partition
+	segments map[int32][]segment
 
 	mu   sync.RWMutex
 	open map[uint64]letter // by the hash of the subject, because a key can have any size
@@ -74,6 +75,7 @@ func (s *Set) reset() {
 	defer s.mu.Unlock()
 
 	s.read = map[int32]span{}
+	s.segments = map[int32][]segment{}
 	s.open = map[uint64]letter{}
 	s.closed = map[uint64]letter{}
 	s.closedAll = map[string]place{}
@@ -87,6 +89,7 @@ func (s *Set) idOf(of subject, seq int64) (id uint64, _ int64) {
 // apply adds a record of the topic.
 func (s *Set) apply(decoder *group.Decoder, partition int32, r *group.Record) {
 	d := decode(decoder, r)
+	s.addToSegment(partition, r.Offset, r.Written, d.message.Topic == "")
 	if d.message.Topic == "" || s.consumer != "" && d.consumer != s.consumer {
 		return
 	}
@@ -141,7 +144,9 @@ func (s *Set) closeAll(consumer string, resolution place) {
 	if resolution.isAfter(s.dropped[consumer]) {
 		delete(s.dropped, consumer)
 	}
-	s.closedAll[consumer] = resolution
+	if before, ok := s.closedAll[consumer]; !ok || resolution.isAfter(before) {
+		s.closedAll[consumer] = resolution
+	}
 }
 
 // IsEmpty reports whether no row is open.

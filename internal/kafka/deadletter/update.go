@@ -53,6 +53,7 @@ func (s *Set) unreadRanges(partitions []group.Partition) (ranges []scan.Range) {
 	for _, p := range partitions {
 		if p.Begin > s.read[p.Number].begin {
 			s.forgetDeletedLetters(p.Number, p.Begin)
+			s.segments[p.Number] = slices.DeleteFunc(s.segments[p.Number], func(one segment) bool { return one.end <= p.Begin })
 		}
 
 		next := max(p.Begin, s.read[p.Number].next)

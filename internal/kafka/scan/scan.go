@@ -1,5 +1,4 @@
-// Package scan reads ranges of records from outside any consumer group. It changes nothing on the
-// brokers.
+// Package scan reads and deletes ranges of records from outside any consumer group.
 package scan
 
 import (
@@ -40,7 +39,14 @@ type Reader interface {
 	Close()
 }
 
-// Kafka implements Reader with librdkafka. It fetches nothing between two calls of Read, and is safe
+// Trimmer is a Reader that can also delete records.
+type Trimmer interface {
+	Reader
+	// DeleteRecords deletes the records before the given offsets.
+	DeleteRecords(ctx context.Context, before []rdkafka.Position) error
+}
+
+// Kafka implements Trimmer with librdkafka. It fetches nothing between two calls of Read, and is safe
 // for concurrent use.
 type Kafka struct {
 	Brokers    []string
@@ -60,10 +66,8 @@ func (k *Kafka) Partitions(ctx context.Context, topics ...string) (found []group
 	k.mu.Lock()
 	defer k.mu.Unlock()
 
-	if k.admin == nil {
-		if k.admin, err = rdkafka.NewAdmin(clientID, k.Brokers, k.Properties, k.Token); err != nil {
-			return nil, err
-		}
+	if err := k.openLocked(); err != nil {
+		return nil, err
 	}
 
 	offsets := &rdkafka.Offsets{Admin: k.admin, KeepLeaderless: true}
@@ -72,6 +76,34 @@ func (k *Kafka) Partitions(ctx context.Context, topics ...string) (found []group
 		k.closeLocked()
 	}
 	return found, err
+}
+
+// DeleteRecords implements Trimmer.
+func (k *Kafka) DeleteRecords(ctx context.Context, before []rdkafka.Position) error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+
+	if err := k.openLocked(); err != nil {
+		return err
+	}
+
+	done, err := k.admin.DeleteRecords(ctx, slicesx.Map(before, func(p rdkafka.Position) ck.TopicPartition {
+		return ck.TopicPartition{Topic: &p.Topic, Partition: p.Partition, Offset: ck.Offset(p.Offset)}
+	}))
+	for _, result := range done.DeleteRecordsResults {
+		err = cmp.Or(err, result.TopicPartition.Error)
+	}
+	if err != nil {
+		return fmt.Errorf("deleting records: %w", err)
+	}
+	return nil
+}
+
+func (k *Kafka) openLocked() (err error) {
+	if k.admin == nil {
+		k.admin, err = rdkafka.NewAdmin(clientID, k.Brokers, k.Properties, k.Token)
+	}
+	return err
 }
 
 // Close implements Reader.

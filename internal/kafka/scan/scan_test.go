@@ -88,3 +88,27 @@ func TestRead_ContinuesBesideDeniedTopic(t *testing.T) {
 		t.Errorf("got %v and the ranges %+v, want the refusal, and all of b read", err, ranges)
 	}
 }
+
+func TestDeleteRecords_MovesStartOrNamesMissingACL(t *testing.T) {
+	t.Parallel()
+	reader, cluster := newReader(t)
+
+	before := []rdkafka.Position{rdkafka.KeyOf("a", 1).At(30)}
+	if err := reader.DeleteRecords(t.Context(), before); err != nil {
+		t.Fatal(err)
+	}
+	partitions, err := reader.Partitions(t.Context(), "a")
+	if err != nil || len(partitions) != 2 || partitions[0].Begin != 0 || partitions[1].Begin != 30 {
+		t.Errorf("got %+v and %v, want only partition 1 to begin at 30", partitions, err)
+	}
+
+	cluster.ControlKey(int16(kmsg.DeleteRecords), func(request kmsg.Request) (kmsg.Response, error, bool) {
+		response := request.ResponseKind().(*kmsg.DeleteRecordsResponse)
+		denied := kmsg.DeleteRecordsResponseTopicPartition{Partition: 1, ErrorCode: kerr.TopicAuthorizationFailed.Code}
+		response.Topics = []kmsg.DeleteRecordsResponseTopic{{Topic: "a", Partitions: []kmsg.DeleteRecordsResponseTopicPartition{denied}}}
+		return response, nil, true
+	})
+	if err := reader.DeleteRecords(t.Context(), before); !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed) {
+		t.Errorf("got %v, want the missing ACL", err)
+	}
+}

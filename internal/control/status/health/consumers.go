@@ -35,7 +35,8 @@ func ConsumerLagTime(c *api.Consumer) string {
 	return human.Seconds(*c.LagSeconds)
 }
 
-// ConsumerListingNote says what the list of consumers lacks. It returns "" if that is nothing.
+// ConsumerListingNote says what the list of consumers lacks, or which harmless ACL is missing. It
+// returns "" if that is nothing.
 func ConsumerListingNote(s *api.Status) string {
 	u := cmp.Or(s.UncheckedConsumers, &api.UncheckedConsumers{})
 	switch {
@@ -49,7 +50,13 @@ func ConsumerListingNote(s *api.Status) string {
 		return "too many groups or topics to remember, so losses of " + human.Pluralize(u.Unremembered, "consumer group") + " may go unreported"
 	case slices.ContainsFunc(s.Consumers, func(c api.Consumer) bool { return c.LagDenied }):
 		return "to see the lag as a time, grant kafkasync's Kafka user the operation Read on the consumers' topics"
+	case slices.ContainsFunc(s.Consumers, keepsClosedLetters):
+		return "closed dead letters stay in Kafka until you grant kafkasync's Kafka user the operation Delete on the dead-letter topics"
 	default:
 		return ""
 	}
+}
+
+func keepsClosedLetters(c api.Consumer) bool {
+	return slices.ContainsFunc(c.DeadLetters, func(d api.DeadLetters) bool { return d.DeleteDenied })
 }

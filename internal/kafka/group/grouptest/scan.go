@@ -5,16 +5,40 @@ import (
 	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/kafka/scan"
 )
 
-// Scanner implements scan.Reader.
+// Scanner implements scan.Trimmer.
 type Scanner struct {
 	Kafka *Kafka
 
 	mu      sync.Mutex
 	refusal error
 	fetches int
+
+	deleteRefusal error
+}
+
+// RefuseDeletes makes DeleteRecords fail with err, or succeed again if err is nil.
+func (s *Scanner) RefuseDeletes(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.deleteRefusal = err
+}
+
+// DeleteRecords implements scan.Trimmer.
+func (s *Scanner) DeleteRecords(_ context.Context, before []rdkafka.Position) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.deleteRefusal != nil {
+		return s.deleteRefusal
+	}
+
+	for _, at := range before {
+		s.Kafka.DeleteRecordsBefore(at.Topic, at.Partition, at.Offset)
+	}
+	return nil
 }
 
 // Refuse makes Read fail with err, or succeed again if err is nil.
