@@ -15,7 +15,7 @@ func TestHoldLease_PartitionedLeaderLosesLease(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
 		first := receive(t, granted)
-		ceiling := first.lease.FirstMessageSequenceNumber() + time.Hour.Microseconds()
+		ceiling := first.lease.SequenceNumberLimit() + time.Hour.Microseconds()
 		p1 := underEpoch(first.lease.LeaseEpoch(), 1)
 		p3 := underEpoch(first.lease.LeaseEpoch()+1, 1)
 		err := errors.Join(first.lease.Commit(t.Context(), p1),
@@ -38,9 +38,9 @@ func TestHoldLease_PartitionedLeaderLosesLease(t *testing.T) {
 			t.Fatalf("got the next lease on the node that was cut off, want it on another")
 		}
 		if second.lease.Position() != p1 || second.lease.LeaseEpoch() != first.lease.LeaseEpoch()+1 ||
-			second.lease.FirstMessageSequenceNumber() < ceiling {
+			second.lease.SequenceNumberLimit() < ceiling {
 			t.Errorf("got %q, epoch %d, floor %d after p1, epoch %d, ceiling %d",
-				second.lease.Position(), second.lease.LeaseEpoch(), second.lease.FirstMessageSequenceNumber(),
+				second.lease.Position(), second.lease.LeaseEpoch(), second.lease.SequenceNumberLimit(),
 				first.lease.LeaseEpoch(), ceiling)
 		}
 		if err := second.lease.Commit(t.Context(), p3); err != nil {

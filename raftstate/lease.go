@@ -24,7 +24,6 @@ type Lease struct {
 	pipeline       string
 	epoch          uint64
 	heldSince      uint64
-	firstSequence  int64
 	setupStarted   bool
 	skippedChanges bool
 
@@ -45,7 +44,6 @@ func newLease(n *Node, pipeline string, r state.PipelineState) *Lease {
 		pipeline:          pipeline,
 		epoch:             r.Epoch,
 		heldSince:         n.grants.add(pipeline, r.Epoch),
-		firstSequence:     r.Ceiling,
 		setupStarted:      r.Declared,
 		skippedChanges:    r.HasSkippedChanges(),
 		capturedTables:    r.Covered,
@@ -90,12 +88,8 @@ func (l *Lease) ServerSetupStarted() bool { return l.setupStarted }
 // the lease is acquired.
 func (l *Lease) HasSkippedChanges() bool { return l.skippedChanges }
 
-// FirstMessageSequenceNumber returns the first sequence number of this lease; all numbers that
-// earlier leases used are lower.
-func (l *Lease) FirstMessageSequenceNumber() int64 { return l.firstSequence }
-
-// SequenceNumberLimit returns the first sequence number that is not reserved yet. In a new
-// lease, it equals FirstMessageSequenceNumber.
+// SequenceNumberLimit returns the first sequence number that is not reserved yet. All numbers that
+// earlier leases have used are lower.
 func (l *Lease) SequenceNumberLimit() int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -115,7 +115,7 @@ func TestLease_EpochKeepsIncreasingAfterPipelineIsDropped(t *testing.T) {
 	n, _ := runNode(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var floor int64
 	holdLease(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
-		floor = l.FirstMessageSequenceNumber() + 1_000_000_000
+		floor = l.SequenceNumberLimit() + 1_000_000_000
 		return errors.Join(l.MarkServerSetupStarted(ctx), l.ReserveSequenceNumbersUpTo(ctx, floor), l.Commit(ctx, "p1"),
 			l.SaveCapturedTables(ctx, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t", To: "p1"}}),
 			l.SaveSlotClaim(ctx, source.SlotClaim{Name: "kafkasync_shop"}), l.DeletePipelineState(ctx))
@@ -126,11 +126,11 @@ func TestLease_EpochKeepsIncreasingAfterPipelineIsDropped(t *testing.T) {
 		t.Errorf("got %+v, want nothing known of it", got)
 	}
 	holdLease(t, n, "shop", func(_ context.Context, l *raftstate.Lease) error {
-		if l.LeaseEpoch() != 2 || l.FirstMessageSequenceNumber() < floor || l.Position() != "" ||
+		if l.LeaseEpoch() != 2 || l.SequenceNumberLimit() < floor || l.Position() != "" ||
 			l.ServerSetupStarted() {
 			t.Errorf("got epoch %d, floor %d, %q, declared %t, "+
 				"want a fresh pipeline with epoch 2 and a floor of at least %d",
-				l.LeaseEpoch(), l.FirstMessageSequenceNumber(), l.Position(), l.ServerSetupStarted(), floor)
+				l.LeaseEpoch(), l.SequenceNumberLimit(), l.Position(), l.ServerSetupStarted(), floor)
 		}
 		return nil
 	})

@@ -43,12 +43,11 @@ func TestCommit_SurvivesRestart(t *testing.T) {
 		}
 
 		now := time.Now().UnixMicro()
-		floor, limit := l.FirstMessageSequenceNumber(), l.SequenceNumberLimit()
-		if floor > now || floor < now-patience.Microseconds() || limit != floor {
-			t.Errorf("got floor %d, ceiling %d, want both at about %d", floor, limit, now)
+		if limit := l.SequenceNumberLimit(); limit > now || limit < now-patience.Microseconds() {
+			t.Errorf("got the ceiling %d, want about %d", limit, now)
 		}
 
-		ceiling = l.FirstMessageSequenceNumber() + time.Hour.Microseconds() // ahead of the clock of the next lease
+		ceiling = l.SequenceNumberLimit() + time.Hour.Microseconds() // ahead of the clock of the next lease
 		return errors.Join(l.MarkServerSetupStarted(ctx),
 			l.ReserveSequenceNumbersUpTo(ctx, ceiling), l.Commit(ctx, "p1"), l.Commit(ctx, "p2"))
 	})
@@ -61,9 +60,8 @@ func TestCommit_SurvivesRestart(t *testing.T) {
 			t.Errorf("got %q, epoch %d, declared %t, want p2, epoch 2, declared",
 				l.Position(), l.LeaseEpoch(), l.ServerSetupStarted())
 		}
-		if l.FirstMessageSequenceNumber() != ceiling || l.SequenceNumberLimit() != ceiling {
-			t.Errorf("got floor %d, ceiling %d, want both at the old ceiling %d",
-				l.FirstMessageSequenceNumber(), l.SequenceNumberLimit(), ceiling)
+		if got := l.SequenceNumberLimit(); got != ceiling {
+			t.Errorf("got the ceiling %d, want the old one, %d", got, ceiling)
 		}
 		return nil
 	})

@@ -23,6 +23,9 @@ type Batch struct {
 	Altered []Alteration // those of a captured table are merged into one; Pos applies to these too
 	Pos     Position
 	Behind  int64 // bytes of WAL or binlog known to follow this batch; 0 when caught up
+	// Synchronous is set if the server's commits wait for a standby. Other sessions may then see the
+	// changes only much later.
+	Synchronous bool
 
 	// Busy, if not nil, is closed once the caller of Stream.Next can use the batch. Until then, the
 	// stream keeps adding to a batch that is not full. Reset leaves Busy unchanged.
@@ -40,6 +43,7 @@ func (b *Batch) Reset() {
 	b.Altered = b.Altered[:0]
 	b.Pos = ""
 	b.Behind = 0
+	b.Synchronous = false
 
 	if b.size > maxArenaBytes {
 		b.values, b.bytes = nil, nil

@@ -2,9 +2,9 @@ package source
 
 import "errors"
 
-// ErrRestart ends a run because the set of captured tables or columns must change. It is not a
+// ErrRestart ends a run, as when the set of captured tables or columns must change. It is not a
 // failure, and the next run can start at once.
-var ErrRestart = errors.New("the tables or columns that must be captured have changed")
+var ErrRestart = errors.New("the pipeline must restart")
 
 // Family is a Postgres table and all tables that inherit from it, however indirectly. A query of
 // the parent returns their rows too, so its consumers get their changes.

@@ -121,6 +121,7 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 		return err
 	}
 
+	b.Synchronous = s.semiSync.isEnabled()
 	s.cursor.tx.trackPublishedChanges(b)
 	s.trackReadAhead(b)
 	return nil

@@ -292,8 +292,8 @@ func TestCheck_GivesHintIfRoleIsSuperuser(t *testing.T) {
 }
 
 // A message can be published while its commit still waits for a standby and is not visible yet.
-// That is unavoidable, so Check reports it. Our own commits do not wait.
-func TestCheck_ReportsThatSyncReplicationStreamsRowsBeforeTheyAreVisible(t *testing.T) {
+// Our own commits do not wait.
+func TestCheck_WarnsOnlyOfWildcardUnderSyncReplication(t *testing.T) {
 	tier.Set(t, tier.Postgres)
 	t.Parallel()
 	s := startServer(t, nil)
@@ -336,9 +336,8 @@ func TestCheck_ReportsThatSyncReplicationStreamsRowsBeforeTheyAreVisible(t *test
 		}
 		return found[i]
 	}
-	if got := check(); !strings.Contains(got.What, "away") ||
-		!strings.Contains(got.Fix, "longer than any expected standby outage") {
-		t.Errorf("got %+v, want a hint about synchronous replication", got)
+	if got := check(); got.Severity != kafkasync.SeverityOK {
+		t.Errorf("got %+v, want nothing to fix", got)
 	}
 
 	db.run(t, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")

@@ -188,6 +188,9 @@ func (s *stream) Next(ctx context.Context, b *source.Batch) error {
 	if errors.Is(err, errStopped) {
 		return context.Cause(ctx)
 	}
+
+	last, _ := s.gate.state()
+	b.Synchronous = last.Standbys != ""
 	return faults.WithPipelineName(err, s.pipeline)
 }
 

@@ -79,7 +79,7 @@ func (s *memoryStream) fillBatch(b *source.Batch) (<-chan struct{}, error) {
 
 // toSourceChange converts the change to a source.Change, allocating its values in the batch b.
 func (c *change) toSourceChange(b *source.Batch, t *transaction, number int) source.Change {
-	out := source.Change{Table: c.table, Op: c.op, Committed: t.committed, Place: "m" + strconv.Itoa(number)}
+	out := source.Change{Table: c.table, Op: c.op, Committed: t.committed, Place: placeOf(number)}
 	if c.op == kafkasync.Truncated {
 		return out
 	}
@@ -161,3 +161,12 @@ func (*memoryStream) Behind() (bytes int64, since time.Time) { return -1, time.T
 
 func (*memoryStream) ClockOffset() time.Duration { return 0 }
 func (*memoryStream) Silence() time.Duration     { return 0 }
+
+func placeOf(transaction int) string { return "m" + strconv.Itoa(transaction) }
+
+// LastPlace returns the source.Change.Place of the last transaction.
+func (m *Memory) LastPlace() string {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return placeOf(len(m.log))
+}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
@@ -20,7 +19,7 @@ import (
 // Name is the ownership of the config file's name. It is implemented by *installation.Name.
 type Name interface {
 	Rival(ctx context.Context) (installation.Owner, error)
-	Succeed(ctx context.Context) (owners int, _ error)
+	Succeed(ctx context.Context) error
 	TakeOver(ctx context.Context) error
 }
 
@@ -70,16 +69,14 @@ func (op *Operator) adopt(ctx context.Context, cmd api.Adopt) (api.Result, error
 func (op *Operator) adoptBesideSlot(ctx context.Context, recovered *supervisor.Pipeline) error {
 	rival, _ := op.Name.Rival(ctx) // the slot can be adopted while Kafka is down
 
-	isNew := cluster.PipelineState(op.Peers, recovered.Name).Position == ""
-	if isNew {
-		if err := inheritTopics(ctx, recovered); err != nil {
-			return err
-		}
-	}
-
 	plan := adoption{rival: rival}
+	isNew := cluster.PipelineState(op.Peers, recovered.Name).Position == ""
 	if !plan.takesName() && !isNew {
 		return nil
+	}
+
+	if err := inheritTopics(ctx, recovered); err != nil {
+		return err
 	}
 
 	for i := range op.Pipelines {
@@ -144,18 +141,12 @@ func (a *adoption) effects() (sentences []string) {
 // executeAdoption takes the name last. After a crash before that, the pipelines stop again, and the
 // command can be repeated. In the reverse order they would start without their gaps.
 func (op *Operator) executeAdoption(ctx context.Context, plan adoption) error {
-	owners, err := op.Name.Succeed(ctx)
-	if err != nil {
+	if err := op.Name.Succeed(ctx); err != nil {
 		return cluster.RefusalIfNoLeader(err)
-	}
-	if plan.takesName() {
-		if err := op.outrankFormerOwners(ctx, owners); err != nil {
-			return err
-		}
 	}
 
 	for _, p := range plan.pipelines {
-		if err := op.preparePipeline(ctx, &p); err != nil {
+		if err := op.preparePipeline(ctx, &p, plan.takesName()); err != nil {
 			return fmt.Errorf("adopting for pipeline %s: %w", p.Name, err)
 		}
 	}
@@ -177,25 +168,12 @@ func (op *Operator) executeAdoption(ctx context.Context, plan adoption) error {
 	return nil
 }
 
-// seqLeadPerOwner is how far ahead of the clock a former owner's seq may be. It follows the clock,
-// but each restart of a pipeline skips up to a minute.
-const seqLeadPerOwner = time.Hour
-
-// outrankFormerOwners makes all pipelines continue above the seq of the name's owners so far. Targets
-// and consumers would ignore a lower one. Each of those owners has done the same.
-func (op *Operator) outrankFormerOwners(ctx context.Context, owners int) error {
-	floor := time.Now().Add(time.Duration(owners) * seqLeadPerOwner).UnixMicro()
-	raise := func(ctx context.Context, l *raftstate.Lease) error { return l.ReserveSequenceNumbersUpTo(ctx, floor) }
-
-	for i := range op.Pipelines {
-		if err := op.submitToSupervisor(ctx, &op.Pipelines[i], raise); err != nil {
-			return fmt.Errorf("raising the seq of pipeline %s: %w", op.Pipelines[i].Name, err)
+func (op *Operator) preparePipeline(ctx context.Context, p *pipelineAdoption, takesName bool) error {
+	if takesName || p.succeeds || len(p.topics) > 0 {
+		if err := inheritTopics(ctx, p.Pipeline); err != nil {
+			return err
 		}
 	}
-	return nil
-}
-
-func (op *Operator) preparePipeline(ctx context.Context, p *pipelineAdoption) error {
 	if len(p.stores) > 0 {
 		if err := op.Stores.AllowTargetTakeover(ctx, p.Name); err != nil {
 			return err
@@ -209,9 +187,6 @@ func (op *Operator) preparePipeline(ctx context.Context, p *pipelineAdoption) er
 
 	switch {
 	case p.succeeds:
-		if err := inheritTopics(ctx, p.Pipeline); err != nil {
-			return err
-		}
 		return op.submitToSupervisor(ctx, p.Pipeline, func(ctx context.Context, l *raftstate.Lease) error {
 			_, err := resumeFromExistingSlot(ctx, p.Pipeline, l, causeAdopted)
 			return err

@@ -26,6 +26,9 @@ const (
 	maxProposals = 3
 )
 
+// unnamed is the installation in the messages of releases before format 13.
+const unnamed = ""
+
 // Identity is the installation's replicated identity. It is implemented by *raftstate.Node.
 type Identity interface {
 	InstallationID() string
@@ -161,22 +164,20 @@ func (n *Name) Rival(ctx context.Context) (Owner, error) {
 	return n.known.Load().rival, err
 }
 
-// Succeed makes the messages of the name's owners so far count as ours, and returns how many owners
-// those are. Only the leader may call it.
-func (n *Name) Succeed(ctx context.Context) (owners int, _ error) {
+// Succeed makes the messages of the name's owners so far count as ours. Only the leader may call it.
+func (n *Name) Succeed(ctx context.Context) error {
 	if n.cfg.Kafka == nil {
-		return 0, nil
+		return nil
 	}
 
 	release, err := wait.Acquire(ctx, n.looking, nil)
 	if err != nil {
-		return 0, err
+		return err
 	}
 	defer release()
 
-	const unnamed = "" // the messages of releases before format 13
 	former := slicesx.Map(n.topic.owners, func(o Owner) string { return o.Installation })
-	return len(former), n.cfg.Raft.AddPredecessors(ctx, append(former, unnamed))
+	return n.cfg.Raft.AddPredecessors(ctx, append(former, unnamed))
 }
 
 // TakeOver takes the name from its rival.

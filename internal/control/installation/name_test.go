@@ -76,7 +76,7 @@ func TestName_AdoptionStopsFormerOwner(t *testing.T) {
 		state := newState("new")
 		name := state.newName(kafka)
 		checkTakenBy(t, name.Require(t.Context()), "former")
-		if _, err := name.Succeed(t.Context()); err != nil {
+		if err := name.Succeed(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 		if err := name.TakeOver(t.Context()); err != nil {

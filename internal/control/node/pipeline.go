@@ -91,6 +91,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 
 		KeepsLastPayload: keepsLastPayload(p.Rules, router),
 		NewCaughtUpCheck: source.NewCaughtUpCheck,
+		NewVisibility:    newVisibility(source),
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := loadTableSchemasForTouch(ctx, router, source); err != nil {
 				return nil, err
@@ -157,6 +158,12 @@ func keepsLastPayload(rules []route.Rule, router *route.Router) func(table strin
 		return nil
 	}
 	return router.KeepsLastPayload
+}
+
+func newVisibility(db source.Tracer) func(func() source.Position) pipeline.Visibility {
+	return func(checkpoint func() source.Position) pipeline.Visibility {
+		return db.NewAffectedDocumentFinder(checkpoint)
+	}
 }
 
 // showBlockersInStatus lets a source say which session of the database it is waiting for.

@@ -50,6 +50,7 @@ type BackfillPublisher struct {
 	status          *Status
 	rows            *rowCounter
 	topics          *topicMonitor
+	visibility      *visibilityWatch
 	delayGate       *DelayedTopicGate
 	topicIDs        map[string]string // see newDelayedTopicRegistry
 	fail            func(error)       // ends the run
@@ -76,6 +77,7 @@ func (p *Pipeline) newBackfillPublisher(
 		status:          p.status,
 		rows:            stream.rows,
 		topics:          p.topics.Load(),
+		visibility:      stream.visibility,
 		delayGate:       p.cfg.DelayedTopics,
 		topicIDs:        topicIDs,
 		fail:            fail,
@@ -84,7 +86,8 @@ func (p *Pipeline) newBackfillPublisher(
 
 // Send assigns sequence numbers to messages, publishes them and returns once they are durable.
 // Unlike Publish, Send does not slow down while streamed changes are waiting, and must not be used
-// for a topic with tombstones. As in the stream, a taken topic is a gap. Its errors affect the pipeline as described for Publish.
+// for a topic with tombstones. As in the stream, a taken topic is a gap. Its errors affect the
+// pipeline as described for Publish.
 func (p *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Message) error {
 	if err := p.seq.assignNumbers(ctx, p.lease, messages, time.Now()); err != nil {
 		return err
@@ -93,9 +96,14 @@ func (p *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Messa
 }
 
 // ReserveSequenceNumbers reserves n sequence numbers and returns the first. Call it before reading
-// the rows, so that each later change of a row is published with a higher number.
+// the rows, so that each later change of a row is published with a higher number. It waits for
+// the changes with lower numbers that await a standby, because the read would miss them.
 func (p *BackfillPublisher) ReserveSequenceNumbers(ctx context.Context, n int64) (int64, error) {
-	return p.seq.reserve(ctx, p.lease, n, time.Now())
+	first, err := p.seq.reserve(ctx, p.lease, n, time.Now())
+	if err != nil {
+		return 0, err
+	}
+	return first, p.visibility.awaitVisible(ctx)
 }
 
 // ReserveAfterChanges reserves one sequence number, and returns it once Kafka has every change with

@@ -70,7 +70,7 @@ func (c *fakeCluster) grant() *fakeLease {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.epoch++
-	return &fakeLease{c: c, epoch: c.epoch, floor: max(c.ceiling, time.Now().UnixMicro()), intact: c.intact}
+	return &fakeLease{c: c, epoch: c.epoch, intact: c.intact}
 }
 
 type fakeLease struct {
@@ -78,7 +78,6 @@ type fakeLease struct {
 
 	c     *fakeCluster
 	epoch uint64
-	floor int64
 
 	mu     sync.Mutex
 	intact source.Position
@@ -115,14 +114,13 @@ func (l *fakeLease) read() (c fakeCluster) {
 	}
 }
 
-func (l *fakeLease) Position() source.Position         { return l.read().position }
-func (l *fakeLease) HasSkippedChanges() bool           { return false }
-func (l *fakeLease) ServerSetupStarted() bool          { return l.read().declared }
-func (l *fakeLease) SequenceNumberLimit() int64        { return l.read().ceiling }
-func (l *fakeLease) LeaseEpoch() uint64                { return l.epoch }
-func (l *fakeLease) HeldSinceEpoch() uint64            { return l.epoch }
-func (l *fakeLease) FirstMessageSequenceNumber() int64 { return l.floor }
-func (l *fakeLease) ClusterID() string                 { return "world" }
+func (l *fakeLease) Position() source.Position  { return l.read().position }
+func (l *fakeLease) HasSkippedChanges() bool    { return false }
+func (l *fakeLease) ServerSetupStarted() bool   { return l.read().declared }
+func (l *fakeLease) SequenceNumberLimit() int64 { return l.read().ceiling }
+func (l *fakeLease) LeaseEpoch() uint64         { return l.epoch }
+func (l *fakeLease) HeldSinceEpoch() uint64     { return l.epoch }
+func (l *fakeLease) ClusterID() string          { return "world" }
 func (l *fakeLease) CapturedTables() []source.Coverage {
 	return slices.Clone(l.read().covered)
 }

@@ -17,6 +17,9 @@ type Owner interface {
 	InstallationID() string
 	// RequireName fails if another installation owns the config file's name.
 	RequireName(ctx context.Context) error
+	// SeqFloor precedes ClaimAtStart. After an adoption it returns a seq above the former owner's,
+	// because targets and consumers would ignore a lower one. Otherwise it returns 0.
+	SeqFloor(ctx context.Context, tables []source.Coverage) (int64, error)
 	// ClaimAtStart begins a run, and claims the topics of the captured tables. topicIDs has the ids
 	// of the topics that the run watches, and is nil if Kafka has not responded.
 	ClaimAtStart(ctx context.Context, out sink.Sink, tables []source.Coverage, topicIDs map[string]string) error
@@ -42,6 +45,24 @@ func (p *Pipeline) requireName(ctx context.Context, out sink.Sink) error {
 		return fmt.Errorf("preparing the topics: %w", err)
 	}
 	return p.cfg.Owner.RequireName(ctx)
+}
+
+// claimAtStart raises the seq first, because the claim ends what an adoption has begun.
+func (p *Pipeline) claimAtStart(ctx context.Context, lease Lease, out sink.Sink, topicIDs map[string]string) error {
+	floor, err := p.cfg.Owner.SeqFloor(ctx, lease.CapturedTables())
+	if err != nil {
+		return err
+	}
+	if floor > lease.SequenceNumberLimit() {
+		if err := lease.ReserveSequenceNumbersUpTo(ctx, floor); err != nil {
+			return err
+		}
+	}
+
+	if err := p.cfg.Owner.ClaimAtStart(ctx, out, lease.CapturedTables(), topicIDs); err != nil {
+		return fmt.Errorf("claiming the topics: %w", err)
+	}
+	return nil
 }
 
 // skipFunc reports whether a table's messages may be left out, because its topic is taken.
@@ -92,6 +113,8 @@ type soleOwner struct{}
 
 func (soleOwner) InstallationID() string            { return "" }
 func (soleOwner) RequireName(context.Context) error { return nil }
+
+func (soleOwner) SeqFloor(context.Context, []source.Coverage) (int64, error) { return 0, nil }
 
 func (soleOwner) ClaimAtStart(context.Context, sink.Sink, []source.Coverage, map[string]string) error {
 	return nil

@@ -8,6 +8,7 @@
 // The package guarantees:
 //   - Even after a failure, the positions satisfy confirmed <= committed <= acknowledged <= read.
 //   - The publishing of a batch begins only while this node holds the pipeline's lease.
+//   - The checkpoint does not pass a commit that waits for a synchronous standby.
 //   - At most two batches are in memory.
 //   - No message goes to a topic that another program or installation had used first.
 //   - No change is skipped without a gap.
@@ -82,6 +83,8 @@ type Config struct {
 	RunBackfills func(ctx context.Context, out *BackfillPublisher) error
 	// NewCaughtUpCheck is that of source.Server. BackfillPublisher.AwaitLogEnd needs it.
 	NewCaughtUpCheck func(context.Context, source.Position) (passed func(source.Position) bool, err error)
+	// NewVisibility is called once for each run. It may be nil if no batch is Synchronous.
+	NewVisibility func(checkpoint func() source.Position) Visibility
 	// QueueTouchQuery queues a touch backfill, which republishes rows that a change to another
 	// table affects, such as the order of a changed order line. RunBackfills executes the backfill.
 	// If QueueTouchQuery fails, a gap (missed changes) is recorded for the whole affected table
@@ -154,6 +157,9 @@ func New(cfg Config) (*Pipeline, error) {
 	}
 	if cfg.IsTopicMixed == nil {
 		cfg.IsTopicMixed = func(string) bool { return false }
+	}
+	if cfg.NewVisibility == nil {
+		cfg.NewVisibility = func(func() source.Position) Visibility { return alwaysVisible{} }
 	}
 	if cfg.DelayedTopics == nil {
 		cfg.DelayedTopics = &DelayedTopicGate{}
@@ -281,11 +287,7 @@ func (p *Pipeline) prepareTopics(ctx context.Context, lease Lease, out sink.Sink
 	if err := known.checkTopicsAtStart(ctx); err != nil {
 		return err
 	}
-
-	if err := p.cfg.Owner.ClaimAtStart(ctx, out, lease.CapturedTables(), known.fetchedIDs); err != nil {
-		return fmt.Errorf("claiming the topics: %w", err)
-	}
-	return nil
+	return p.claimAtStart(ctx, lease, out, known.fetchedIDs)
 }
 
 // ensureStartPosition returns the WAL or binlog position to read from. When the pipeline starts for
@@ -364,11 +366,7 @@ type Checkpoint interface {
 
 // SequenceReservation holds the range of sequence numbers that is reserved for this lease.
 type SequenceReservation interface {
-	// FirstMessageSequenceNumber returns the lowest sequence number (a message's seq header) that
-	// the holder of this lease may assign.
-	FirstMessageSequenceNumber() int64
-	// SequenceNumberLimit returns the exclusive upper bound of the reserved sequence
-	// numbers.
+	// SequenceNumberLimit returns the first sequence number that no lease has reserved.
 	SequenceNumberLimit() int64
 	// ReserveSequenceNumbersUpTo returns once a quorum has stored the new upper limit.
 	ReserveSequenceNumbersUpTo(ctx context.Context, ceiling int64) error

@@ -18,8 +18,7 @@ type fakeCeiling struct {
 	err    error
 }
 
-func (c *fakeCeiling) FirstMessageSequenceNumber() int64 { return 0 }
-func (c *fakeCeiling) SequenceNumberLimit() int64        { return c.now }
+func (c *fakeCeiling) SequenceNumberLimit() int64 { return c.now }
 func (c *fakeCeiling) ReserveSequenceNumbersUpTo(_ context.Context, ceiling int64) error {
 	if c.err != nil {
 		return c.err

@@ -32,6 +32,7 @@ func (p *Pipeline) streamChanges(
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
 	touched := &touchQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	skipped := p.newSkippedRows(lease)
+	visibility := newVisibilityWatch(p.cfg.NewVisibility(lease.Position), p.log)
 
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
@@ -42,7 +43,7 @@ func (p *Pipeline) streamChanges(
 		lease:           lease,
 		acked:           acked,
 		status:          p.status,
-		seq:             newSequenceAllocator(lease.FirstMessageSequenceNumber()),
+		seq:             newSequenceAllocator(lease.SequenceNumberLimit()),
 		delayedTopics:   newDelayedTopicRegistry(out, lease, p.cfg.DelayedTopics, topicIDs),
 		topics:          topics,
 		tombstones:      newRecentTombstones(),
@@ -52,6 +53,7 @@ func (p *Pipeline) streamChanges(
 		skipped:         skipped,
 		truncates:       newTruncateLog(lease),
 		rows:            lease.rows,
+		visibility:      visibility,
 	}
 	commit := &committer{
 		every:         p.cfg.CommitEvery,
@@ -65,6 +67,7 @@ func (p *Pipeline) streamChanges(
 		topics:        topics,
 		rows:          lease.rows,
 		dependents:    p.cfg.Dependents,
+		visibility:    visibility,
 
 		// Opening the stream has already confirmed the start position to the database.
 		committed: from,
@@ -94,6 +97,7 @@ func (p *Pipeline) streamChanges(
 		return read.stopped
 	})
 	start(func() error { return commit.run(ctx) })
+	start(func() error { return visibility.run(ctx, p.cfg.CommitEvery/2) })
 	start(func() error { return publish.truncates.expire(ctx) })
 	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
 	start(func() error { return p.forgetGoneTables(ctx, lease) })
@@ -113,6 +117,7 @@ func (p *Pipeline) streamChanges(
 	}
 	all.Wait()
 
+	visibility.finish(ctx)
 	if err := p.commitFinalCheckpoint(ctx, commit); err != nil {
 		// This is expected if the lease was lost. The next run republishes from the last
 		// checkpoint.
@@ -222,6 +227,7 @@ type publisher struct {
 	skipped         *skippedRows
 	truncates       *truncateLog
 	rows            *rowCounter
+	visibility      *visibilityWatch
 
 	msgs []kafkasync.Message
 	buf  route.Buffer
@@ -267,6 +273,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		return err
 	}
 	if err := p.truncates.record(ctx, b); err != nil {
+		return err
+	}
+	if err := p.visibility.add(ctx, b, p.msgs); err != nil {
 		return err
 	}
 
@@ -336,128 +345,5 @@ func (p *publisher) buildMessages(b *source.Batch, writers map[string]OtherWrite
 	}
 
 	p.msgs = p.skipped.withoutRefused(p.msgs)
-	return nil
-}
-
-// committer commits the newest acknowledged position to Raft, and then confirms it to the database,
-// which may discard its WAL up to there. Positions are opaque, so "newest" means the last to
-// arrive.
-type committer struct {
-	every         time.Duration
-	checkpointNow <-chan struct{}
-	lease         Checkpoint
-	stream        source.Stream
-	acked         *ackedPosition
-	status        *Status
-	touch         *touchQueue
-	skipped       *skippedRows
-	topics        *topicMonitor
-	rows          *rowCounter
-
-	dependents Dependents
-	held       heldPosition
-
-	committed, confirmed source.Position
-}
-
-// heldPosition is an acknowledged position that cannot be committed until the lookups for its
-// changes (queries for the affected documents) are done. The lookups are queued only in memory, so
-// after a crash those changes must be read again.
-type heldPosition struct {
-	pos       source.Position // "" if no position is held
-	lastJobID uint64
-}
-
-// releaseHeldPosition returns the newest acknowledged position whose lookups (queries for the
-// affected documents) are done, or "" while they are still running. A newer position whose lookups
-// are not done becomes the held position.
-func (c *committer) releaseHeldPosition() (pos source.Position) {
-	if c.held.pos != "" {
-		if !c.dependents.JobsDoneUpTo(c.held.lastJobID) {
-			return ""
-		}
-		pos = c.held.pos
-		c.rows.release()
-	}
-
-	// Read the acknowledged position first, and the last job ID second. A batch queues its jobs
-	// before its position is acknowledged, so the ID then covers all jobs up to that position.
-	c.held.pos = c.acked.newest()
-	c.held.lastJobID = c.dependents.LastQueuedJobID()
-	c.rows.hold()
-
-	if c.dependents.JobsDoneUpTo(c.held.lastJobID) {
-		pos = c.held.pos
-		c.held.pos = ""
-		c.rows.release()
-	}
-	return pos
-}
-
-// run commits until ctx ends or a commit fails.
-func (c *committer) run(ctx context.Context) error {
-	tick := time.NewTicker(c.every)
-	defer tick.Stop()
-
-	for {
-		if c.held.pos == "" { // an idle pipeline needs no ticks
-			select {
-			case <-c.acked.moved:
-			case <-ctx.Done():
-				return context.Cause(ctx)
-			}
-		}
-
-		select {
-		case <-tick.C:
-		case <-c.checkpointNow:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-
-		if err := c.checkpoint(ctx); err != nil {
-			return err
-		}
-	}
-}
-
-// checkpoint saves in Raft the WAL or binlog position up to which Kafka has acknowledged all
-// changes. It then confirms that position to the database. Each step is skipped if the position has
-// not moved.
-func (c *committer) checkpoint(ctx context.Context) error {
-	// The touches do not wait for the lookups that hold the checkpoint back, which may be those of
-	// a single blocked store.
-	newest := c.releaseHeldPosition()
-	if published := c.acked.newest(); published != "" {
-		if err := c.skipped.recordGaps(ctx, published); err != nil {
-			return err
-		}
-
-		c.status.recordStoringTouches()
-		if err := c.touch.queueBackfills(ctx, published); err != nil {
-			return err
-		}
-		c.status.recordStoredTouches(published)
-	}
-
-	if err := c.topics.saveAckedOffsets(ctx); err != nil {
-		return err
-	}
-
-	if newest != "" && newest != c.committed {
-		if err := c.rows.commit(ctx, c.lease, newest); err != nil {
-			return fmt.Errorf("saving the WAL or binlog position: %w", err)
-		}
-		c.committed = newest
-		c.status.recordCheckpoint(newest)
-		c.skipped.refusals.Expire()
-	}
-
-	if c.confirmed != c.committed {
-		if err := c.stream.Confirm(ctx, c.committed); err != nil {
-			return fmt.Errorf("confirming the WAL or binlog position to the database: %w", err)
-		}
-		c.confirmed = c.committed
-	}
 	return nil
 }

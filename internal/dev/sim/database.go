@@ -57,6 +57,8 @@ type Database struct {
 	note    string           // of the last order line
 	notes   map[int64]string // by order; JoinedItems expects at most one line for each
 	renamed bool             // items.name is now items.title
+
+	standby standby
 }
 
 type uncalledInterfaces struct {
@@ -153,6 +155,7 @@ func (w *watchedStream) ClockOffset() time.Duration { return time.Duration(w.db.
 
 func (w *watchedStream) Next(ctx context.Context, b *source.Batch) error {
 	err := w.Stream.Next(ctx, b)
+	b.Synchronous = w.db.standby.exists.Load()
 	for i := range b.Changes {
 		b.Changes[i].Committed = b.Changes[i].Committed.Add(w.ClockOffset())
 	}

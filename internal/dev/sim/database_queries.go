@@ -17,7 +17,9 @@ type simDocuments struct {
 	query string
 }
 
-func (simDocuments) AwaitVisible(context.Context, []source.Commit) error { return nil }
+func (s simDocuments) AwaitVisible(ctx context.Context, commits []source.Commit) error {
+	return s.db.standby.awaitVisible(ctx, commits)
+}
 
 func (d simDocuments) Load(_ context.Context, keys []string, each func(int, []source.Field, error) error) error {
 	result, err := d.db.evaluate(d.query)

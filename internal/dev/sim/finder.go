@@ -23,8 +23,11 @@ func (simFinder) Walk(context.Context, source.Walk) ([][]source.Value, string, e
 // simFinder runs the lookup of JoinedItems.
 type simFinder struct{ db *Database }
 
-func (simFinder) AwaitVisible(context.Context, []source.Commit) error { return nil }
-func (simFinder) Close(context.Context)                               {}
+func (f simFinder) AwaitVisible(ctx context.Context, commits []source.Commit) error {
+	return f.db.standby.awaitVisible(ctx, commits)
+}
+
+func (simFinder) Close(context.Context) {}
 
 func (simFinder) Guarded([]source.Commit) (_ source.Finder, ok bool) { return nil, false }
 

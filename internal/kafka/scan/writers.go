@@ -22,7 +22,8 @@ type Writer struct{ Installation, Pipeline string }
 
 // Writers says who has written the latest records of a topic.
 type Writers struct {
-	Found []Writer
+	Found      []Writer
+	HighestSeq int64
 	// Unreadable is why some records could not be read, such as a missing ACL. A retry will not help.
 	Unreadable error
 }
@@ -56,6 +57,9 @@ func addWriters(ctx context.Context, reader Reader, topics []string, byTopic map
 
 		writers := byTopic[ranges[i].Topic]
 		writers.Found = slicesx.AppendNew(writers.Found, Writer{m.Installation, m.Pipeline})
+		if m.Pipeline != "" {
+			writers.HighestSeq = max(writers.HighestSeq, m.Seq)
+		}
 		byTopic[ranges[i].Topic] = writers
 		return true
 	})

@@ -189,18 +189,11 @@ func hintIfSuperuser(c *checker) {
 		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
 }
 
-// checkSyncReplication checks for two hazards of synchronous replication.
-//
-// First, a change can be published long before its row is visible. The server streams a commit at
-// once, but other sessions see the commit only after the standby acknowledges it, and the standby
-// may be down.
-//
-// Second, the wildcard lets any client become a synchronous standby. kafkasync itself avoids that:
-// see ../confirm.go.
+// checkSyncReplication warns of the wildcard, which lets any client become a synchronous standby.
+// kafkasync itself avoids that: see ../confirm.go.
 func checkSyncReplication(ctx context.Context, c *checker) {
-	var standbys, awaited string
-	err := c.conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
-		Scan(&standbys, &awaited)
+	var standbys string
+	err := c.conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names')").Scan(&standbys)
 	if c.failed(finding.SyncReplication, server.Classify(err, "reading the synchronous replication settings")) {
 		return
 	}
@@ -213,20 +206,7 @@ func checkSyncReplication(ctx context.Context, c *checker) {
 		return
 	}
 
-	if standbys == "" || awaited != "" {
-		c.Okf(finding.SyncReplication, "rows become visible to queries at about the time that their messages are published")
-		return
-	}
-
-	fix := "in the table rules, set delay to a duration longer than any expected standby outage, " +
-		"so that the delay message (a second copy of each change) corrects the stale rows"
-	if c.server.Version >= server.FailoverVersion {
-		fix = "set synchronized_standby_slots to the slots of these standbys, " +
-			"so that changes are published only after the standbys have received them; or " + fix
-	}
-	c.Hintf(finding.SyncReplication,
-		"while a standby is down, messages are published before their rows are visible, so consumers load the old rows",
-		fix, "commits wait for standbys (synchronous_standby_names is %s), but kafkasync publishes the changes without waiting", standbys)
+	c.Okf(finding.SyncReplication, "no other replication client can become a synchronous standby")
 }
 
 func checkClock(ctx context.Context, c *checker) {

@@ -110,14 +110,17 @@ func TestAdopt_ContinuesAboveSeqOfFormerOwner(t *testing.T) {
 		owner.AwaitPublished(time.Minute)
 		other.Start("a", "b", "c")
 
-		for range 2 {
+		for range 3 {
+			awaitTakenName(other)
+			owner.Kafka.Reader.DeleteOwnerTopics() // the owner restores only its own record
+			sim.Sleep(time.Minute)
+
 			for range 3 {
 				owner.Execute("a", "pipelines/shop/pause", api.Pause{})
 				owner.Execute("a", "pipelines/shop/resume", api.Resume{})
 				owner.Insert(1)
 				sim.Sleep(2 * time.Second)
 			}
-			awaitTakenName(other)
 
 			before := owner.Kafka.Records()
 			last := before[len(before)-1]
