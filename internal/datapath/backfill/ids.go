@@ -38,6 +38,7 @@ func (w *worker) publishIDs(ctx context.Context, b *activeBackfill) error {
 	}
 
 	missing := slices.DeleteFunc(named.Missing, func(m kafkasync.Message) bool { return found[string(m.Key)] })
+	replicaLags := c.mayReplicaLackChanges(&b.Backfill)
 	nextSeq := firstSeq
 	for i := range missing {
 		m := &missing[i]
@@ -47,7 +48,7 @@ func (w *worker) publishIDs(ctx context.Context, b *activeBackfill) error {
 
 		m.Seq = nextSeq - 1
 		m.For = c.addresseeOfRows(&b.Backfill)
-		if !c.mayReplicaLackChanges(&b.Backfill)(m) && !c.out.IsRowAwaitingDelayMessage(m) {
+		if !replicaLags(m) && !c.out.IsRowAwaitingDelayMessage(m) {
 			m.Delay = 0
 		}
 	}

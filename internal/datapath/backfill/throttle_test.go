@@ -160,6 +160,18 @@ func TestRateLimit_LowLimitDoesNotStallBackfills(t *testing.T) {
 	})
 }
 
+// Under many deletes, the pipeline remembers only the last moment's tombstones.
+func TestBackfill_ShrinksPageThatMustBeReadAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newSimulation(1500)
+		w.perRow = 10 * time.Millisecond
+		w.maxAge = 2 * time.Second
+
+		defer w.run(t, refreshEvery(time.Hour))()
+		w.waitFor(t, 2*time.Hour, "the refresh ends", func() bool { return w.swept > 0 })
+	})
+}
+
 // A backfill of one table may be slower than the pipeline.
 func TestRateLimitedBackfill_DoesNotSlowOtherBackfills(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -68,6 +68,7 @@ func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 	case errors.Is(err, ErrChanged):
 		w.schedule.awaitReload(b)
 	case w.Again(err):
+		b.limit = minRows // a small page is published before many rows change
 		b.notBefore = b.lastServed.Add(retryAfter)
 	case isPageTimeout(err):
 		w.handlePageTimeout(ctx, b, err)

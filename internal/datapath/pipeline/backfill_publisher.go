@@ -13,9 +13,8 @@ import (
 )
 
 // ErrReadAgain means that some rows were not published, because they may have been deleted or
-// changed since they were read. There are three causes:
-//   - The rows were read too long ago.
-//   - Too many rows were deleted or changed in the meantime to track them all.
+// changed since they were read. There are two causes:
+//   - Deletes or changes since the read are forgotten, because they are too old or too many.
 //   - A row has a recent tombstone, but cannot safely be omitted.
 var ErrReadAgain = errors.New("the backfill must reread some rows, because they may have changed since they were read")
 
@@ -27,7 +26,7 @@ const (
 	// for pauseFactor times as long as the part took to publish.
 	pauseFactor = 2
 	// maxTotalPause limits the total pause while one page of rows is published, because a page that
-	// gets too old has to be read again: see maxPageAge.
+	// gets too old may have to be read again.
 	maxTotalPause = 2 * time.Second
 )
 
@@ -162,7 +161,7 @@ func (p *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, mess
 	}
 	defer unlock()
 
-	messages, err = p.tombstones.dropDeletedRows(messages, time.Now())
+	messages, err = p.tombstones.dropDeletedRows(messages)
 	if err == nil {
 		messages, err = p.lastChanges.withOvertakenChanges(messages)
 	}

@@ -392,7 +392,7 @@ func TestBackfillPublisher_OmitsRowDeletedSinceRead(t *testing.T) {
 
 			db.Commit(insert(2))
 			sleep(time.Second)
-			page, sweep, late := rowsOf(1, "1", "2", "3"), rowsOf(4, "2"), rowsOf(5, "4")
+			page, sweep, late := rowsOf(1, "1", "2", "3"), rowsOf(4, "2"), rowsOf(5, "2")
 			sweep[0].Sweep = 1
 			publish(rowsOf(1, "2"), nil) // the row was not deleted
 
@@ -401,9 +401,8 @@ func TestBackfillPublisher_OmitsRowDeletedSinceRead(t *testing.T) {
 			publish(page, nil)
 			publish(sweep, pipeline.ErrReadAgain) // the sweep needs another row
 
-			sleep(20 * time.Second)
-			// Tombstones from after its reading may be forgotten.
-			publish(late, pipeline.ErrReadAgain)
+			sleep(time.Hour)
+			publish(late, nil)
 			publish(rowsOf(6, "5"), nil)
 		})
 

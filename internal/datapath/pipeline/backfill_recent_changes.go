@@ -11,16 +11,8 @@ import (
 )
 
 const (
-	// tombstoneRetention is the minimum time for which a tombstone is remembered.
+	// tombstoneRetention is how long a tombstone is remembered, unless maxTombstones follow it.
 	tombstoneRetention = 30 * time.Second
-	// maxPageAge is the longest time allowed between reading a page of rows and publishing it to a
-	// topic with recent tombstones. An older page must be reread, because the tombstones of its
-	// rows may have been forgotten.
-	//
-	// tombstoneRetention exceeds maxPageAge because a page can contain a row whose tombstone was
-	// published before the page was read: a database may stream a delete before other sessions can
-	// see the delete.
-	maxPageAge = 15 * time.Second
 	// maxTombstones bounds each of the two key sets (recent and older) of recentTombstones.
 	maxTombstones = 50_000
 )
@@ -39,7 +31,7 @@ type recentTombstones struct {
 	recent, older map[tombstoneKey]*deletion // dropExpiredKeys moves recent to older
 	rotatedAt     time.Time                  // when recent was created
 	newest        time.Time                  // time of the last tombstone
-	overflowedAt  time.Time                  // when a tombstone last did not fit in recent
+	knownSince    time.Time                  // no later tombstone is forgotten
 	topics        map[string]time.Time       // time of the last tombstone, by topic
 }
 
@@ -90,10 +82,6 @@ func (t *recentTombstones) add(messages []kafkasync.Message, now time.Time) {
 		t.topics[m.Topic] = now
 		t.newest = now
 		t.dropExpiredKeys(now)
-		if len(t.recent) >= maxTombstones {
-			t.overflowedAt = now
-			continue
-		}
 		t.recent[tombstoneKey{m.Topic, string(m.Key)}] = &deletion{at: now}
 	}
 }
@@ -117,19 +105,25 @@ func (t *recentTombstones) reinsertsDeletedRow(m *kafkasync.Message) bool {
 	return d != nil && !d.reinserted
 }
 
-// dropExpiredKeys rotates the two key sets once per tombstoneRetention: the older set is dropped,
-// and the recent set takes its place.
+// dropExpiredKeys rotates the two key sets once the recent one is old or full: the older set is
+// dropped, and the recent set takes its place.
 func (t *recentTombstones) dropExpiredKeys(now time.Time) {
-	if t.recent == nil || now.Sub(t.rotatedAt) >= tombstoneRetention {
-		t.older = t.recent
-		t.recent = map[tombstoneKey]*deletion{}
-		t.rotatedAt = now
+	hasRoom := t.recent != nil && len(t.recent) < maxTombstones
+	if hasRoom && now.Sub(t.rotatedAt) < tombstoneRetention {
+		return
 	}
+
+	if t.older != nil {
+		t.knownSince = t.rotatedAt
+	}
+	t.older = t.recent
+	t.recent = map[tombstoneKey]*deletion{}
+	t.rotatedAt = now
 }
 
 // dropDeletedRows removes the messages of rows that were deleted after the backfill read them. It
 // filters the slice in place.
-func (t *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
+func (t *recentTombstones) dropDeletedRows(messages []kafkasync.Message) ([]kafkasync.Message, error) {
 	if len(t.topics) == 0 {
 		return messages, nil
 	}
@@ -137,7 +131,7 @@ func (t *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now tim
 	kept := messages[:0]
 	for rest := messages; len(rest) > 0; { // small tables are published together
 		n := leadingRunLength(rest, sameTopic)
-		left, err := t.dropDeletedRowsOfTopic(rest[:n], now)
+		left, err := t.dropDeletedRowsOfTopic(rest[:n])
 		if err != nil {
 			return nil, err
 		}
@@ -149,13 +143,16 @@ func (t *recentTombstones) dropDeletedRows(messages []kafkasync.Message, now tim
 }
 
 // dropDeletedRowsOfTopic is dropDeletedRows for the messages of one topic, the oldest first.
-func (t *recentTombstones) dropDeletedRowsOfTopic(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
+func (t *recentTombstones) dropDeletedRowsOfTopic(messages []kafkasync.Message) ([]kafkasync.Message, error) {
+	read := messages[0].Committed
 	last, has := t.topics[messages[0].Topic]
-	if !has || now.Sub(last) > 2*tombstoneRetention {
+	if !has || read.Sub(last) > 2*tombstoneRetention {
 		return messages, nil
 	}
 
-	if now.Sub(messages[0].Committed) > maxPageAge || now.Sub(t.overflowedAt) < tombstoneRetention {
+	// A tombstone can precede the read, because the database streams a delete just before other
+	// sessions see it. The read has awaited those deletes that wait for a standby.
+	if read.Add(-wait.MaxStall).Before(t.knownSince) {
 		return nil, ErrReadAgain
 	}
 
