@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
@@ -25,6 +26,8 @@ const (
 	DropSettled DropState = ""
 	// DropShadow needs none either: no consumer stores the rows of an online schema change's copy.
 	DropShadow DropState = "shadow"
+	// DropRenamed needs none while the table is still published under this name.
+	DropRenamed DropState = "renamed"
 	// DropSent has had its truncate.
 	DropSent DropState = "sent"
 	// DropDeclined gets none, by an operator's word.
@@ -101,7 +104,7 @@ func (c Coverage) IsDroppedShadow() bool { return c.DropState == DropShadow }
 // AwaitsTruncate reports whether the table was dropped, and its consumers may still get a truncate.
 func (c Coverage) AwaitsTruncate() bool {
 	switch c.DropState {
-	case DropSettled, DropShadow, DropSent, DropDeclined:
+	case DropSettled, DropShadow, DropRenamed, DropSent, DropDeclined:
 		return false
 	default:
 		return true
@@ -140,12 +143,13 @@ const (
 
 // PruneDroppedTables removes the entries of tables that were dropped more than a week ago, except
 // those that await their truncate. Until then, a table that takes such a name is resent, under the
-// delete guard.
+// delete guard. The old name of a renamed table lasts as long as the new one, because consumers may
+// still read its topic.
 func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 	var settled, awaiting []time.Time
 	for _, c := range covered {
 		switch at := time.Unix(c.DropTime, 0); {
-		case !c.IsDropped():
+		case !c.IsGone():
 		case c.AwaitsTruncate():
 			awaiting = append(awaiting, at)
 		default:
@@ -153,15 +157,24 @@ func PruneDroppedTables(covered []Coverage, now time.Time) []Coverage {
 		}
 	}
 
-	oldestSettled := timex.Later(now.Add(-settledDropsKept), oldestOfNewest(settled, maxSettledDrops))
+	oldestRenamed := oldestOfNewest(settled, maxSettledDrops)
+	oldestSettled := timex.Later(now.Add(-settledDropsKept), oldestRenamed)
 	oldestAwaiting := oldestOfNewest(awaiting, maxAwaitingDrops)
 
+	var listed map[string]bool
+	if len(RenamesOf(covered)) > 0 {
+		listed = slicesx.Set(TablesOf(covered))
+	}
+
 	return slices.DeleteFunc(covered, func(c Coverage) bool {
-		at := time.Unix(c.DropTime, 0)
-		if c.AwaitsTruncate() {
+		switch at := time.Unix(c.DropTime, 0); {
+		case c.AwaitsTruncate():
 			return at.Before(oldestAwaiting)
+		case listed[c.RenamedTo]:
+			return c.IsGone() && at.Before(oldestRenamed)
+		default:
+			return c.IsGone() && at.Before(oldestSettled)
 		}
-		return c.IsDropped() && at.Before(oldestSettled)
 	})
 }
 

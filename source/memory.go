@@ -112,6 +112,7 @@ type Coverage struct {
 	DropTime  int64 // Unix time
 	DropState DropState
 	DropKey   ColumnList
+	RenamedTo string // the name that the table got, if it was only renamed
 }
 
 // TablesOf returns the name of every entry, whether or not its table is still captured.

@@ -46,6 +46,16 @@ type Table struct {
 	Identity []string
 	// Lossy names the columns whose decoded values may differ from the values in the database.
 	Lossy []string
+	// RenamedTo is the table's name in the database if Name is a former name, and otherwise "".
+	RenamedTo string
+}
+
+// Under returns the table as it is published under a former name.
+func (t *Table) Under(name string) *Table {
+	former := *t
+	former.Name = name
+	former.RenamedTo = t.Name
+	return &former
 }
 
 // Kind is the type of a Value, and so the format of its bytes.

@@ -149,6 +149,9 @@ func NoticesBucket() Bucket[string] { return newStringBucket("notices") }
 // DeferredRowsBucket holds the deferred rows of each pipeline, in the format of package dependency.
 func DeferredRowsBucket() Bucket[string] { return newStringBucket("deferred") }
 
+// NamesBucket holds each pipeline's record of names, in the format of package naming.
+func NamesBucket() Bucket[string] { return newStringBucket("names") }
+
 // PutsToDeletePipeline returns the unfenced commands that delete a pipeline from its buckets.
 func (s *State) PutsToDeletePipeline(pipeline string) (puts []Put) {
 	for _, bucket := range []string{
@@ -163,6 +166,7 @@ func (s *State) PutsToDeletePipeline(pipeline string) (puts []Put) {
 		DefinitionsBucket().name,
 		DefinitionsHorizonBucket().name,
 		NoticesBucket().name,
+		NamesBucket().name,
 		DeferredRowsBucket().name,
 		InheritancesBucket().name,
 	} {

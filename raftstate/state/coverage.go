@@ -138,7 +138,7 @@ func (s *PipelineState) recordGapsForSkippedChanges() {
 	if s.skipped.from != s.Position { // else no changes were lost
 		var skipped []source.Gap
 		for _, c := range s.Covered {
-			if c.Until == "" {
+			if c.Until == "" || c.IsFormerName() {
 				skipped = append(skipped, source.Gap{Table: c.Table, From: s.skipped.from, To: s.Position, Cause: s.skipped.cause})
 			}
 		}
@@ -158,7 +158,7 @@ func (s *PipelineState) HasSkippedChanges() bool { return s.skipped != nil }
 func (s *PipelineState) gapsOfExistingTables() []source.Gap {
 	dropped := map[string]bool{}
 	for _, c := range s.Covered {
-		if c.IsDropped() {
+		if c.IsGone() {
 			dropped[c.Table] = true
 		}
 	}
@@ -176,7 +176,7 @@ func (s *PipelineState) gapsWithUnknownEnd() []source.Gap {
 	var open []source.Gap
 	for _, c := range s.Covered {
 		switch {
-		case c.Until != "":
+		case c.Until != "" && !c.IsFormerName():
 			open = append(open, source.Gap{Table: c.Table, From: c.Until, Cause: "the table is no longer captured"})
 		case s.skipped != nil:
 			open = append(open, source.Gap{Table: c.Table, From: s.skipped.from, Cause: s.skipped.cause})
@@ -196,6 +196,7 @@ func appendCapturedTables(b []byte, covered []source.Coverage) []byte {
 		if c.IsDropped() {
 			b = codec.PutString(b, string(c.DropState))
 			b = codec.PutList(b, c.DropKey.Names(), codec.PutString)
+			b = codec.PutString(b, c.RenamedTo)
 		}
 		return b
 	})
@@ -213,6 +214,7 @@ func (r *commandReader) readCapturedTables(hasDropFields bool) []source.Coverage
 		if c.IsDropped() {
 			c.DropState = source.DropState(r.Text())
 			c.DropKey = source.NewColumnList(codec.List(&r.Reader, r.Text))
+			c.RenamedTo = r.Text()
 		}
 		return c
 	})

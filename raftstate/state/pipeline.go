@@ -90,9 +90,9 @@ func (l lists) updatedFrom(r *PipelineState) lists {
 	sameEdits := r.edits == l.from.edits && r.edits.size() == l.edits
 
 	if !sameTables {
-		l.covered = slices.Clip(slicesx.WithoutFunc(r.Covered, source.Coverage.IsDropped))
+		l.covered = slices.Clip(source.PublishedTables(r.Covered))
 		l.dropped = nilIfEmpty(slicesx.Filter(r.Covered, source.Coverage.AwaitsTruncate))
-		l.settled = nilIfEmpty(slicesx.Filter(r.Covered, func(c source.Coverage) bool { return c.IsDropped() && !c.AwaitsTruncate() }))
+		l.settled = nilIfEmpty(slicesx.Filter(r.Covered, func(c source.Coverage) bool { return c.IsGone() && !c.AwaitsTruncate() }))
 	}
 	if !sameTables || !sameEdits || !slicesx.Identical(r.gaps, l.from.gaps) || r.skipped != l.from.skipped {
 		l.gaps = slices.Clip(nilIfEmpty(r.gapsOfExistingTables()))

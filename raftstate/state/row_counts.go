@@ -79,7 +79,7 @@ func (s *State) applyCommit(c Commit) (PipelineState, error) {
 func (s *PipelineState) tablesWithoutMissedChanges(among map[string]int64) map[string]bool {
 	tables := make(map[string]bool, len(among))
 	for _, c := range s.Covered {
-		if _, ok := among[c.Table]; ok && c.Until == "" {
+		if _, ok := among[c.Table]; ok && (c.Until == "" || c.IsFormerName()) {
 			tables[c.Table] = true
 		}
 	}

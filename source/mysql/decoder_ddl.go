@@ -142,6 +142,10 @@ func (h *statementHandler) tablesAffectedBy(s ddl.Statement) func(table string) 
 // renamed or dropped tables.
 func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.Statement, online shadow.Effect) error {
 	old := h.normalizeNames(s.Old)
+	if err := h.coverage.ReportRenames(ctx, old, h.normalizeNames(s.Tables)); err != nil {
+		return err
+	}
+
 	first := h.coverage.OriginalTableNames(old)
 	known := slicesx.Map(old, h.coverage.Exists)
 
@@ -184,7 +188,7 @@ func (h *statementHandler) trackCreateRenameOrDrop(ctx context.Context, s ddl.St
 // copy is about to take their name.
 func (h *statementHandler) findRemovedTables(ctx context.Context, s ddl.Statement, online shadow.Effect) capture.RemovedTables {
 	tables := h.normalizeNames(s.Tables)
-	gone := capture.RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema)}
+	gone := capture.RemovedTables{Tables: h.normalizeNames(s.Dropped), Schema: h.normalizeName(s.Schema), Renamed: map[string]string{}}
 	if s.Altered == "" { // a table that is converted to a partition keeps its rows
 		gone.Dropped = h.primaryKeysOf(gone)
 	}
@@ -195,6 +199,9 @@ func (h *statementHandler) findRemovedTables(ctx context.Context, s ddl.Statemen
 		}
 
 		gone.Tables = append(gone.Tables, table)
+		if !slices.Contains(online.Vacated, table) {
+			gone.Renamed[table] = tables[i]
+		}
 		if h.coverage.IsStored(table) && !h.coverage.Shadows.Has(table) && !slices.Contains(online.Vacated, table) {
 			h.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
 		}

@@ -7,7 +7,16 @@ import (
 )
 
 // NamesInUse implements source.NameChecker.
-func (s *Source) NamesInUse(ctx context.Context, names []string) (used []string, _ error) {
+func (s *Source) NamesInUse(ctx context.Context, names []string) ([]string, error) {
+	return s.findNames(ctx, names, func(*catalog.Table) bool { return true })
+}
+
+// ViewsAmong implements source.ViewFinder.
+func (s *Source) ViewsAmong(ctx context.Context, names []string) ([]string, error) {
+	return s.findNames(ctx, names, func(t *catalog.Table) bool { return !t.IsBaseTable() })
+}
+
+func (s *Source) findNames(ctx context.Context, names []string, isWanted func(*catalog.Table) bool) (used []string, _ error) {
 	c, err := s.dialer.Connect(ctx)
 	if err != nil {
 		return nil, s.dialer.WithPipelineName(err)
@@ -19,7 +28,7 @@ func (s *Source) NamesInUse(ctx context.Context, names []string) (used []string,
 		if err != nil {
 			return nil, s.dialer.WithPipelineName(err)
 		}
-		if t != nil {
+		if t != nil && isWanted(t) {
 			used = append(used, name)
 		}
 	}

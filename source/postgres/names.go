@@ -15,6 +15,15 @@ const namesInUseSQL = `SELECT wanted.name FROM unnest($1::text[], $2::text[], $3
 
 // NamesInUse implements source.NameChecker.
 func (s *Source) NamesInUse(ctx context.Context, names []string) ([]string, error) {
+	return s.findNames(ctx, namesInUseSQL, names)
+}
+
+// ViewsAmong implements source.ViewFinder.
+func (s *Source) ViewsAmong(ctx context.Context, names []string) ([]string, error) {
+	return s.findNames(ctx, namesInUseSQL+` WHERE c.relkind = 'v'`, names)
+}
+
+func (s *Source) findNames(ctx context.Context, sql string, names []string) ([]string, error) {
 	conn, err := s.dialer.Connect(ctx)
 	if err != nil {
 		return nil, err
@@ -30,10 +39,10 @@ func (s *Source) NamesInUse(ctx context.Context, names []string) ([]string, erro
 		schemas[i], tables[i] = source.SplitName(name)
 	}
 
-	rows, _ := conn.Query(ctx, namesInUseSQL, names, schemas, tables) // CollectRows returns the error
+	rows, _ := conn.Query(ctx, sql, names, schemas, tables) // CollectRows returns the error
 	used, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	if err != nil {
-		return nil, server.Classify(err, "looking up the names of dropped tables")
+		return nil, server.Classify(err, "looking up the names of dropped or renamed tables")
 	}
 	return used, nil
 }

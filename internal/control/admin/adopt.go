@@ -206,7 +206,7 @@ func inheritTopics(ctx context.Context, m *supervisor.Pipeline) error {
 
 func recordGapsOfAllTables(ctx context.Context, l *raftstate.Lease) error {
 	covered := l.CapturedTables()
-	captured := slicesx.WithoutFunc(covered, func(c source.Coverage) bool { return c.Until != "" })
+	captured := slicesx.WithoutFunc(source.PublishedTables(covered), func(c source.Coverage) bool { return c.Until != "" })
 
 	gaps := slicesx.Map(captured, func(c source.Coverage) source.Gap {
 		return source.Gap{Table: c.Table, To: l.Position(), Cause: causeAdopted}

@@ -20,6 +20,7 @@ type Source interface {
 	source.Readable
 	source.Describer
 	source.NameChecker
+	source.ViewFinder
 	source.Server
 	// NewLoader returns a loader of store documents. checkpoint returns the pipeline's position,
 	// which determines the database server that the loader reads from.

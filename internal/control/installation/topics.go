@@ -72,7 +72,7 @@ func (t *Topics) ClaimAtStart(ctx context.Context, out sink.Sink, tables []sourc
 		}
 	}
 
-	existing := slicesx.WithoutFunc(tables, source.Coverage.IsDropped)
+	existing := source.PublishedTables(tables)
 	found, err := fetchTopics(ctx, out, t.beginRun(source.TablesOf(existing), topicIDs))
 	if err != nil {
 		return err

@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
 
@@ -49,13 +50,16 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	stored := &raftstore.Repository{Pipeline: p.Name, Mode: backfill.AutoStartMode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
 	stored.Pacing = n.newPacing(p, router)
 
+	buckets := &leasedBuckets{raft: n.raft, pipeline: p.Name}
+	names := n.newNames(p.Name, router, source, buckets, log)
+
+	// A backfill's progress, like a checkpoint, must not outrun the record of what it has withheld.
 	var pipe *pipeline.Pipeline
-	saveOffsets := func(ctx context.Context) error { return pipe.SaveAckedOffsets(ctx) }
+	saveOffsets := func(ctx context.Context) error { return errors.Join(pipe.SaveAckedOffsets(ctx), names.Save(ctx)) }
 
 	wake := make(chan struct{}, 1)
-	buckets := &leasedBuckets{raft: n.raft, pipeline: p.Name}
 	tracker := n.newDependencyTracker(p, router, source, deferredRowsAfterOffsets{buckets, saveOffsets}, log)
-	beside, err := n.newBackfillRunner(p, router, source, backfillsAfterOffsets{stored, saveOffsets}, buckets, tracker, wake, log)
+	beside, err := n.newBackfillRunner(p, router, source, backfillsAfterOffsets{stored, saveOffsets}, buckets, tracker, names, wake, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
@@ -87,6 +91,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		SkipsOddRows:    heals,
 		IsTopicMixed:    neighbors.isTopicMixed,
 		Drops:           n.newDrops(neighbors, source, backfillsAfterOffsets{stored, saveOffsets}, log),
+		Names:           names,
 		DelayedTopics:   &n.delayGate,
 
 		KeepsLastPayload: keepsLastPayload(p.Rules, router),
@@ -100,7 +105,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		},
 		Carried:          func(tables []string) map[string][]string { return tablesByTopic(router, tables) },
 		OnlyForStores:    router.IsPublishedOnlyForStores,
-		Children:         router.ChildrenWithoutRule,
+		Children:         router.TablesWithoutRule,
 		OpenSink:         func(ctx context.Context) (sink.Sink, error) { return n.deps.OpenSink(ctx, producers, pipe.Status()) },
 		IsBrokerEmbedded: n.cfg.Embedded,
 		CheckTopicsEvery: n.deps.Timing.CheckTopicsEvery,
@@ -137,6 +142,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Slotless:       !database.HasSlots(p),
 		Backfills:      stored,
 		Topics:         topics,
+		Names:          names,
 		Outlet:         outlet,
 		SlowedBy:       n.slowedBy(producers.Health),
 		Router:         router,

@@ -104,12 +104,13 @@ func withPeriodicTableSchemaReload(runBackfills backfillsFunc, router *route.Rou
 // stream.
 func (n *Node) newBackfillRunner(
 	p config.Pipeline, router *route.Router, db source.Readable, store backfillsAfterOffsets, horizons backfill.HorizonStore,
-	dependents backfill.Dependents, wake <-chan struct{}, log *slog.Logger,
+	dependents backfill.Dependents, names backfill.FormerNames, wake <-chan struct{}, log *slog.Logger,
 ) (backfillsFunc, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline:       p.Name,
 		Source:         db,
 		Router:         router,
+		Names:          names,
 		Repository:     store,
 		Mode:           backfill.AutoStartMode(p.Backfill.Mode),
 		Rate:           p.Backfill.Rate,

@@ -9,17 +9,13 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/control/credential"
 	"github.com/kafkasync/kafkasync/internal/control/database"
+	"github.com/kafkasync/kafkasync/internal/datapath/credential"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// In many frameworks, the primary key of a session or a token is the cookie or the token itself. A
-// message would hand it to every reader of the topic. Only names and types can tell, so a rule that
-// names a table is believed.
 
 func hasWildcard(pattern string) bool {
 	_, _, literal := route.ParseTablePattern(pattern)
@@ -30,9 +26,8 @@ func hasWildcard(pattern string) bool {
 // name them, each with that column. seen must have been through a check of the database.
 func findCredentials(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *recordingRouter) (map[string]string, error) {
 	isUnasked := func(table string) bool {
-		rule, found := seen.Rule(table)
 		ofStore := slices.ContainsFunc(cfg.Stores, func(s config.Store) bool { return s.Pipeline == p.Name && s.Table == table })
-		return found && hasWildcard(rule.Match) && !rule.Skip && !rule.Unpublished && !ofStore
+		return seen.IsUnnamed(table) && !ofStore
 	}
 
 	suspects := slicesx.SortedSet(slicesx.Filter(seen.tables, credential.IsTable), seen.withCredentialColumn)
@@ -61,18 +56,10 @@ func publishedCredential(rules *route.Router, table string, d source.Description
 	if len(key) == 0 { // the statement that check prints would publish the table
 		key = d.AdvisedKey
 	}
-	published, _ := rules.WantedColumns(table, d.Columns, key) // T03 reports the error
-
-	for _, column := range published {
-		named := credential.IsColumn(column) || credential.IsTable(table) && slices.Contains(key, column)
-		if named && credential.FitsType(d.Types[column].Base) {
-			return column
-		}
-	}
-	return ""
+	return rules.CredentialIn(table, d.Columns, key, d.Types)
 }
 
-// checkCredentials warns of the credentials that a wildcard publishes.
+// checkCredentials warns of the credentials that a wildcard matches.
 func checkCredentials(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *recordingRouter) []kafkasync.Finding {
 	found, err := findCredentials(ctx, cfg, p, seen)
 	switch {
@@ -100,7 +87,7 @@ func credentialsWarning(columnByTable map[string]string) kafkasync.Finding {
 
 	columns := slicesx.Map(tables, func(table string) string { return table + "." + columnByTable[table] })
 	return finding.Warning(finding.Credentials,
-		"a wildcard rule publishes columns that look like credentials: "+joinFirstFewNames(columns),
-		"whoever reads the topics could use these sessions or tokens",
+		"a wildcard rule matches columns that look like credentials: "+joinFirstFewNames(columns),
+		"such a table is withheld, unless it was published before; then whoever reads its topic could use these sessions or tokens",
 		strings.Join(fix, "\n"))
 }

@@ -256,6 +256,7 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 		if m.Topics != nil {
 			shown.Warnings = slices.Concat(shown.Warnings, m.Topics.Warnings(topics))
 		}
+		shown.Warnings = slices.Concat(shown.Warnings, c.nameWarnings(m))
 		if i == 0 && c.NameNotes != nil {
 			shown.Notes = slices.Concat(shown.Notes, c.NameNotes())
 		}

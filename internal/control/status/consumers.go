@@ -296,6 +296,9 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 				for _, t := range found {
 					topics[t.Name] = true
 				}
+				for _, move := range movesOf(m) {
+					topics[move.OldTopic] = true
+				}
 			}
 			return topics
 		},

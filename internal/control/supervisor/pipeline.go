@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/dependency"
+	"github.com/kafkasync/kafkasync/internal/datapath/naming"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -30,6 +31,7 @@ type Pipeline struct {
 	Supervisor *Supervisor
 	Backfills  *raftstore.Repository
 	Topics     *installation.Topics // nil with the embedded broker
+	Names      *naming.Keeper       // may be nil
 	// Outlet holds the publisher through which backfills send their messages while the pipeline is
 	// running. It holds nil while the pipeline is not running.
 	Outlet *atomic.Pointer[pipeline.BackfillPublisher]

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/control/credential"
+	"github.com/kafkasync/kafkasync/internal/datapath/credential"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"

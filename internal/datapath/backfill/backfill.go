@@ -117,6 +117,7 @@ type Config struct {
 	Pipeline   string // the pipeline's name, for the commands that error messages suggest
 	Source     source.Readable
 	Router     Router
+	Names      FormerNames // may be nil
 	Repository Repository
 	Mode       AutoStartMode
 	Rate       int // maximum rows per second of the whole pipeline; 0: no limit

@@ -329,7 +329,7 @@ func (c *copier) ensureConnected(ctx context.Context) (source.Reader, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.reader = reader
+		c.reader = withFormerNames(reader, c.Names)
 	}
 	return c.reader, nil
 }

@@ -141,6 +141,9 @@ func (t *Tracker) pipelineNeedsRestart(generations []Generation) bool {
 	if !slicesx.ContainsAll(has.Roots, wants.Roots) || !slicesx.ContainsAll(wants.Targets, has.Targets) {
 		return true
 	}
+	if slices.ContainsFunc(generations, func(gen Generation) bool { return t.cfg.Router.WithholdsAnyOf(gen.Table) }) {
+		return true
+	}
 	if !slices.EqualFunc(wants.Tenants, has.Tenants, (*source.Tenants).Equal) {
 		return true
 	}

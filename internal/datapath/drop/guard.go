@@ -21,7 +21,7 @@ func (t *Truncater) Review(stored, next []source.Coverage) []source.Coverage {
 	}
 
 	earlier := map[string]source.Coverage{}
-	for _, c := range slicesx.Filter(stored, source.Coverage.IsDropped) {
+	for _, c := range slicesx.Filter(stored, source.Coverage.IsGone) {
 		earlier[c.Table] = c
 	}
 	hasGap := tablesWithGuardedGaps(t.cfg.Gaps())
@@ -46,7 +46,7 @@ func (t *Truncater) Review(stored, next []source.Coverage) []source.Coverage {
 		}
 	}
 
-	remaining := slicesx.Filter(next, func(c source.Coverage) bool { return !c.IsDropped() && hasLasted(c, now) })
+	remaining := slicesx.Filter(next, func(c source.Coverage) bool { return !c.IsGone() && hasLasted(c, now) })
 	if gone > len(remaining) {
 		for i, c := range next {
 			if isJudgedAtEachPoll(c.Drop().State) {
@@ -85,7 +85,7 @@ func withListingTimes(stored, next []source.Coverage, now time.Time) []source.Co
 // was emptied: a job can create and drop any number of others.
 func hasLasted(c source.Coverage, now time.Time) bool {
 	until := now
-	if c.IsDropped() {
+	if c.IsGone() {
 		until = c.Drop().At
 	}
 	return until.Sub(time.Unix(c.ListedAt, 0)) >= Wait
@@ -138,8 +138,8 @@ func (t *Truncater) newGuard(covered []source.Coverage) *guard {
 	ended := slicesx.Filter(t.cfg.Gaps(), func(gap source.Gap) bool { return gap.To != "" })
 	g.hasOpenGap = len(tablesWithGuardedGaps(ended)) > 0
 
-	topics, _ := t.cfg.Router.Topics(source.TablesOf(slicesx.WithoutFunc(covered, source.Coverage.IsDropped))) // the pipeline reports the error
-	dropped := slicesx.Set(source.TablesOf(slicesx.Filter(covered, source.Coverage.IsDropped)))
+	topics, _ := t.cfg.Router.Topics(source.TablesOf(source.PublishedTables(covered))) // the pipeline reports the error
+	dropped := slicesx.Set(source.TablesOf(slicesx.Filter(covered, source.Coverage.IsGone)))
 	for _, topic := range topics {
 		// A table that a rule names is listed even if it is gone.
 		g.usedTopics[topic.Name] = slices.ContainsFunc(topic.Tables, func(table string) bool { return !dropped[table] })

@@ -24,6 +24,7 @@ type committer struct {
 	rows          *rowCounter
 
 	dependents Dependents
+	names      Names
 	visibility *visibilityWatch
 	held       heldPosition
 
@@ -116,6 +117,9 @@ func (c *committer) checkpoint(ctx context.Context) error {
 	}
 
 	if err := c.topics.saveAckedOffsets(ctx); err != nil {
+		return err
+	}
+	if err := c.names.Save(ctx); err != nil {
 		return err
 	}
 

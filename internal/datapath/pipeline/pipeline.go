@@ -75,7 +75,7 @@ type Config struct {
 	// nil.
 	OnlyForStores func(table string) bool
 	// Children returns the tables that are captured only because they inherit from a table with a
-	// rule. It is called once the source is open, and may be nil.
+	// rule, or had its name. It is called once the source is open, and may be nil.
 	Children func() []string
 
 	// RunBackfills, if set, runs concurrently with streaming. Backfills publish existing rows
@@ -103,6 +103,8 @@ type Config struct {
 	IsTopicMixed func(table string) bool
 	// Drops may be nil. Dropped tables then get no truncate.
 	Drops Drops
+	// Names may be nil. A rule then applies only to the names that it matches.
+	Names Names
 	// DelayedTopics is shared by all pipelines of a node. It may be nil.
 	DelayedTopics *DelayedTopicGate
 	// IsBrokerEmbedded says that Kafka's messages end with this process, so that their offsets need
@@ -170,6 +172,9 @@ func New(cfg Config) (*Pipeline, error) {
 	if cfg.Drops == nil {
 		cfg.Drops = noDrops{}
 	}
+	if cfg.Names == nil {
+		cfg.Names = fixedNames{}
+	}
 	if cfg.Dependents == nil {
 		cfg.Dependents = noopDependencyTracker{}
 	}
@@ -221,10 +226,14 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	fresh := held.Position() == ""
 	lease := &runLease{Lease: held, router: p.cfg.Router, drops: p.cfg.Drops, dependents: p.cfg.Dependents, queuePartitions: p.cfg.QueuePartitions}
 	lease.rows = newRowCounter(held)
+	lease.RenameObserver, lease.names = p.cfg.Names, p.cfg.Names
 	if !fresh {
 		lease.restarted = time.Now()
 	}
 
+	if err := p.cfg.Names.Load(lease); err != nil {
+		return err
+	}
 	if err := p.cfg.Dependents.SelectTablesToCapture(ctx, lease); err != nil {
 		return err
 	}
@@ -244,6 +253,9 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	}
 	from, err := p.ensureStartPosition(ctx, lease)
 	if err != nil {
+		return err
+	}
+	if err := p.cfg.Names.Settle(ctx); err != nil {
 		return err
 	}
 

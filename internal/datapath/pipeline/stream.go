@@ -34,7 +34,7 @@ func (p *Pipeline) streamChanges(
 	skipped := p.newSkippedRows(lease)
 	visibility := newVisibilityWatch(p.cfg.NewVisibility(lease.Position), p.log)
 
-	read := &reader{stream: stream, status: p.status}
+	read := &reader{stream: stream, names: p.cfg.Names, status: p.status}
 	publish := &publisher{
 		router:          p.cfg.Router,
 		owner:           p.cfg.Owner,
@@ -68,6 +68,7 @@ func (p *Pipeline) streamChanges(
 		rows:          lease.rows,
 		dependents:    p.cfg.Dependents,
 		visibility:    visibility,
+		names:         p.cfg.Names,
 
 		// Opening the stream has already confirmed the start position to the database.
 		committed: from,
@@ -101,6 +102,7 @@ func (p *Pipeline) streamChanges(
 	start(func() error { return publish.truncates.expire(ctx) })
 	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
 	start(func() error { return p.forgetGoneTables(ctx, lease) })
+	start(func() error { return p.cfg.Names.Run(ctx) })
 
 	// Messages for documents affected by changes to joined tables (lookups) have their own Kafka
 	// producer, so that they do not wait behind the pages of a backfill.
@@ -171,6 +173,7 @@ type readBatch struct {
 // exits before the stream is closed.
 type reader struct {
 	stream source.Stream
+	names  Names
 	status *Status
 	// stopped holds a stream error that needs an operator (class kafkasync.Stop). The pipeline
 	// returns this error only after publishing all batches that were already read. The operator may
@@ -201,6 +204,7 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 			return err
 		}
 
+		r.names.RepeatUnderFormerNames(b)
 		b.SetClockOffset(r.status.ClockOffset())
 		r.status.recordReadBatch(b)
 		published = make(chan struct{})

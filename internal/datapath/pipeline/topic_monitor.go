@@ -170,7 +170,7 @@ func (m *topicMonitor) detectReroutedTables(ctx context.Context) error {
 // capture is interrupted is omitted; its missed changes are recorded anyway when capture resumes.
 func (m *topicMonitor) topicsByTable() map[string]string {
 	routes := map[string]string{}
-	covered := m.lease.CapturedTables()
+	covered := source.PublishedTables(m.lease.CapturedTables())
 	for _, c := range covered {
 		if c.Until == "" {
 			routes[c.Table] = ""
@@ -284,7 +284,7 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 // topicsInUse groups the tables that exist by their topics. A dropped table's topic may be deleted:
 // a table that takes its name is resent anyway.
 func (m *topicMonitor) topicsInUse() map[string][]string {
-	existing := source.TablesOf(slicesx.WithoutFunc(m.lease.CapturedTables(), source.Coverage.IsDropped))
+	existing := source.TablesOf(source.PublishedTables(m.lease.CapturedTables()))
 	exists := slicesx.Set(existing)
 
 	inUse := map[string][]string{}

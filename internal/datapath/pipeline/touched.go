@@ -103,7 +103,9 @@ func (t *touchQueue) queueBackfills(ctx context.Context, checkpoint source.Posit
 // lines are also recorded for the orders.
 type runLease struct {
 	Lease
+	source.RenameObserver
 
+	names           Names
 	router          touchRules
 	dependents      Dependents
 	drops           Drops
@@ -121,6 +123,7 @@ func (l *runLease) SaveCapturedTables(ctx context.Context, covered []source.Cove
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
+	covered, gaps = l.names.Review(l.CapturedTables(), covered, gaps)
 	covered = l.drops.Review(l.CapturedTables(), covered)
 	if len(gaps) > 0 {
 		var err error
@@ -135,7 +138,7 @@ var _ source.PartitionQueue = (*runLease)(nil)
 
 // QueuePartitions implements source.PartitionQueue.
 func (l *runLease) QueuePartitions(ctx context.Context, table string, p source.Partitions) (queued bool, _ error) {
-	if l.queuePartitions == nil {
+	if l.queuePartitions == nil || l.names.HasFormerNames(table) { // a gap reaches those too
 		return false, nil
 	}
 	if err := l.queuePartitions(ctx, table, p); err != nil {

@@ -8,8 +8,8 @@ import (
 
 // HasDelay implements source.MessageRules.
 func (r *Router) HasDelay(table string) bool {
-	rule := r.findRule(table)
-	return rule != nil && rule.Delay > 0
+	rules := r.rulesOf(table)
+	return len(rules) > 0 && slicesx.All(rules, func(rule *rule) bool { return rule.Delay > 0 })
 }
 
 // IgnoredColumns implements source.TableRules. It returns the columns in the `ignore` setting
@@ -30,6 +30,10 @@ func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 	for _, family := range r.ancestorsOf(table) {
 		ofAncestor := r.IgnoredColumns(family.Parent, family.PrimaryKey)
 		ignored = slicesx.Filter(ignored, func(column string) bool { return slices.Contains(ofAncestor, column) })
+	}
+	for _, former := range r.currentNames().formerOf[table] {
+		ofFormer := r.IgnoredColumns(former, primaryKey)
+		ignored = slicesx.Filter(ignored, func(column string) bool { return slices.Contains(ofFormer, column) })
 	}
 	return ignored
 }

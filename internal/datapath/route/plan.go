@@ -61,8 +61,13 @@ func (r *Router) WantedColumns(table string, available, primaryKey []string) ([]
 		return nil, err
 	}
 
+	ofFormerNames, err := r.columnsOfFormerNames(table, available, primaryKey)
+	if err != nil {
+		return nil, err
+	}
+
 	ofAncestors, err := r.columnsOfAncestors(table, available)
-	return slicesx.Distinct(append(rule.requiredColumns(key, payload), ofAncestors...)), err
+	return slicesx.Distinct(slices.Concat(rule.requiredColumns(key, payload), ofFormerNames, ofAncestors)), err
 }
 
 // reserveTopicAndBuildLayout returns the message layout of a table, and reserves the table's topic
@@ -70,7 +75,7 @@ func (r *Router) WantedColumns(table string, available, primaryKey []string) ([]
 // topic earlier, in WantedColumns, would be wrong, because a source also calls WantedColumns for
 // tables that never have a change of their own, such as partitions.
 func (r *Router) reserveTopicAndBuildLayout(table *source.Table) (*tableMessageLayout, error) {
-	rule := r.findRule(table.Name)
+	rule := r.screenedRule(table)
 	if rule == nil {
 		return nil, fmt.Errorf("preparing messages for table %s: no table rule matches the table", table.Name)
 	}

@@ -16,8 +16,10 @@ type Router struct {
 	pipeline string
 	enc      Encoding
 	rules    []*rule
-	needs    atomic.Pointer[storeRules] // tables that stores need; nil before SetTablesNeededByStores
-	families atomic.Pointer[families]   // nil before SetFamilies
+	needs    atomic.Pointer[storeRules]                     // tables that stores need; nil before SetTablesNeededByStores
+	families atomic.Pointer[families]                       // nil before SetFamilies
+	names    atomic.Pointer[nameRules]                      // nil before SetNames
+	screen   atomic.Pointer[func(table, credential string)] // see SetScreen
 
 	index     PatternIndex // of rules
 	indexOnce sync.Once
@@ -93,11 +95,11 @@ func (r *Router) Key(table string, primaryKey []string) []string {
 }
 
 // MissingNamedTables returns the tables that a rule names without wildcards, but that do not exist.
-// Skip rules are ignored.
+// Skip rules are ignored, and so is a rule that prepares for a rename, or is left from one.
 func (r *Router) MissingNamedTables(existing []string) []string {
 	var missing []string
 	for _, rule := range r.rules {
-		if rule.match.isLiteral() && !rule.Skip && !slices.ContainsFunc(existing, rule.match.matches) {
+		if rule.match.isLiteral() && !rule.Skip && !slices.ContainsFunc(existing, rule.match.matches) && !r.awaitsRename(rule, existing) {
 			missing = append(missing, rule.match.name())
 		}
 	}
@@ -112,7 +114,7 @@ func (r *Router) findRule(table string) *rule {
 	case rule.Skip || r.isStoreTarget(table) && !rule.match.isLiteral():
 		return nil
 	default:
-		return rule
+		return cmp.Or(r.currentNames().unpublished[table], rule)
 	}
 }
 
@@ -122,5 +124,5 @@ func (r *Router) findImplicitRule(table string) *rule {
 	if ofStore != nil && !ofStore.joinOnly {
 		return ofStore
 	}
-	return cmp.Or(r.ruleOfChild(table), ofStore)
+	return cmp.Or(r.ruleOfChild(table), r.currentNames().implicit[table], ofStore)
 }

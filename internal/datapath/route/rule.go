@@ -96,8 +96,13 @@ func compileRules(configured []Rule) []*rule {
 	return rules
 }
 
-// firstMatchingRule returns the first configured rule that matches a table, or nil.
+// firstMatchingRule is firstConfiguredRule, unless a skip rule has followed the table.
 func (r *Router) firstMatchingRule(table string) *rule {
+	return cmp.Or(r.currentNames().skips[table], r.firstConfiguredRule(table))
+}
+
+// firstConfiguredRule returns the first configured rule that matches a table, or nil.
+func (r *Router) firstConfiguredRule(table string) *rule {
 	if isStoreBookkeepingTable(table) {
 		return nil
 	}

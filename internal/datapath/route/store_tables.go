@@ -136,7 +136,7 @@ func (r *Router) IsNoLongerNeededByStores(table string) bool {
 	if n == nil {
 		return false
 	}
-	isReleased := slices.Contains(n.Released, table) && r.ruleOfChild(table) == nil
+	isReleased := slices.Contains(n.Released, table) && r.ruleOfChild(table) == nil && r.currentNames().implicit[table] == nil
 	return isReleased || (r.isStoreTarget(table) || n.isFormerTenantTable(table)) && !r.Captures(table)
 }
 

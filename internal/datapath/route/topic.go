@@ -31,11 +31,11 @@ type Topic struct {
 //
 // The status asks every few seconds, so the last result is reused. The caller must not modify it.
 func (r *Router) Topics(tables []string) ([]Topic, error) {
-	needs := r.needs.Load()
+	needs, names := r.needs.Load(), r.names.Load()
 
 	last := r.lastTopics.Load()
-	if last == nil || last.needs != needs || !slices.Equal(last.tables, tables) {
-		last = &topicsOfTables{tables: slices.Clone(tables), needs: needs}
+	if last == nil || last.needs != needs || last.names != names || !slices.Equal(last.tables, tables) {
+		last = &topicsOfTables{tables: slices.Clone(tables), needs: needs, names: names}
 		last.topics, last.err = r.findTopics(tables)
 		r.lastTopics.Store(last)
 	}
@@ -46,6 +46,7 @@ func (r *Router) Topics(tables []string) ([]Topic, error) {
 type topicsOfTables struct {
 	tables []string
 	needs  *storeRules
+	names  *nameRules
 
 	topics []Topic
 	err    error
@@ -271,8 +272,7 @@ func (r *Rule) ExampleTopic(pipeline string) (topic string, known bool) {
 
 // topicName expands the rule's template for a table.
 func (r *Router) topicName(table string, rule *rule) (string, error) {
-	schema, name := source.SplitName(table)
-	topic := expandTemplate(rule.Topic, r.pipeline, schema, name)
+	topic := r.expandTopic(table, rule)
 	if IsValidTopicName(topic) {
 		return topic, nil
 	}

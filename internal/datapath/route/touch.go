@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -126,7 +127,7 @@ func (r *Router) TablesRepublishedByChangeTo(table string) []string {
 			continue
 		}
 
-		touched := slicesx.Map(rule.Touches, func(t TouchRule) string { return t.Table })
+		touched := slicesx.Map(rule.Touches, func(t TouchRule) string { return r.NameOfTouched(t.Table) })
 		ancestors := slicesx.Map(r.ancestorsOf(next[0]), func(f *source.Family) string { return f.Parent })
 
 		for _, table := range slices.Concat(touched, ancestors) {
@@ -156,14 +157,11 @@ func (r *Router) ColumnsNeedingOldValue(table string) []string {
 // collectTouchColumns calls columnsOf for each touch rule of a table, and returns all the
 // resulting column names, sorted and without duplicates.
 func (r *Router) collectTouchColumns(table string, columnsOf func(*TouchRule) []string) []string {
-	rule := r.findRule(table)
-	if rule == nil {
-		return nil
-	}
-
 	var names []string
-	for i := range rule.Touches {
-		names = append(names, columnsOf(&rule.Touches[i])...)
+	for _, rule := range r.rulesOf(table) {
+		for i := range rule.Touches {
+			names = append(names, columnsOf(&rule.Touches[i])...)
+		}
 	}
 
 	return slicesx.SortedSet(names)
@@ -202,6 +200,11 @@ func (r *Router) HasTouchRules() bool {
 // isTouchTarget reports whether any rule republishes rows of the table when another table changes
 // (the `touches` setting).
 func (r *Router) isTouchTarget(table string) bool {
+	return r.IsNamedByTouch(table) || slices.ContainsFunc(r.currentNames().formerOf[table], r.IsNamedByTouch)
+}
+
+// IsNamedByTouch reports whether a table's name stands under the touches of any rule.
+func (r *Router) IsNamedByTouch(table string) bool {
 	return slices.ContainsFunc(r.rules, func(rule *rule) bool {
 		return slices.ContainsFunc(rule.Touches, func(t TouchRule) bool { return t.Table == table })
 	})
@@ -233,7 +236,33 @@ func (r *Router) TouchSourceAndTargetTables(candidates []string) []string {
 		}
 	}
 
+	for i, name := range related {
+		related[i] = cmp.Or(r.currentNames().Former[name], name)
+	}
 	return slicesx.SortedSet(related)
+}
+
+// TouchErrors returns the errors of CheckTouchRules for a running pipeline, which knows that some
+// tables exist. It returns none before SetTableDefinitions, and none about a table that is newer.
+func (r *Router) TouchErrors(existing []string) []kafkasync.Finding {
+	last := r.described.Load()
+	if last == nil {
+		return nil
+	}
+
+	described := map[string]source.Description{}
+	for _, rule := range r.rules {
+		for _, t := range rule.Touches {
+			d, isDescribed := (*last)[t.Table]
+			if !isDescribed {
+				d.Columns = slices.Concat(described[t.Table].Columns, slicesx.Map(t.Columns, func(c Column) string { return c.Name }))
+			}
+			if slices.Contains(existing, t.Table) {
+				described[t.Table] = d
+			}
+		}
+	}
+	return slicesx.Filter(r.CheckTouchRules(described), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError })
 }
 
 // CheckTouchRules checks the touch rules, by which a change republishes rows of another

@@ -43,6 +43,11 @@ type parentColumnSource struct {
 // router needs them to build a parent row's message from the changed child row. If a definition is
 // missing, the parent rows are queried from the database instead.
 func (r *Router) SetTableDefinitions(tables map[string]source.Description) {
+	for former, table := range r.currentNames().Former {
+		if d, isDescribed := tables[table]; isDescribed {
+			tables[former] = d
+		}
+	}
 	r.described.Store(&tables)
 }
 
@@ -180,12 +185,12 @@ func (r *Router) buildTouchPlan(p *tableMessageLayout, described *map[string]sou
 	result := &touchPlan{described: described}
 	for i := range p.rule.Touches {
 		given := &p.rule.Touches[i]
-		t := touchRulePlan{table: given.Table, hasCustomWhere: given.Where != ""}
+		t := touchRulePlan{table: r.NameOfTouched(given.Table), hasCustomWhere: given.Where != ""}
 		t.where = newWhereTemplate(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.enc.MySQL)
 		t.columns = p.columnIndexes(given.joinColumnsOfChangedRow())
 		t.changed = p.columnIndexes(given.Changed)
 
-		if touched := r.findRule(given.Table); touched != nil {
+		if touched := r.findRule(t.table); touched != nil {
 			t.chained = len(touched.Touches) > 0
 		}
 		if given.Where == "" && described != nil {

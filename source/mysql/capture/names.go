@@ -99,6 +99,7 @@ type RemovedTables struct {
 	Schema string // a dropped database
 	// Dropped has the primary key of each table that the binlog shows to be dropped, not renamed.
 	Dropped map[string][]string
+	Renamed map[string]string // the new names of the others
 }
 
 // Has reports whether a table is among the removed ones.
@@ -135,11 +136,14 @@ func (t *Tracker) MarkTablesAsDropped(ctx context.Context, gone RemovedTables) e
 
 	changed := false
 	for i := range covered {
-		if !gone.Has(covered[i].Table) || covered[i].IsDropped() {
+		isNew := gone.Has(covered[i].Table) && !covered[i].IsDropped()
+		renamedTo := t.followRename(covered[i], &gone, isNew)
+		changed = changed || isNew || renamedTo != covered[i].RenamedTo
+		covered[i].RenamedTo = renamedTo
+		if !isNew {
 			continue
 		}
 
-		changed = true
 		t.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
 		t.selector.ReleaseTopic(covered[i].Table)
 		covered[i] = covered[i].WithTableDropped(time.Now(), t.at.Encode())

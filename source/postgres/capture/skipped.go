@@ -38,6 +38,7 @@ type SkippedTables struct {
 
 	client *catalogClient // see NewDecoder
 	memory *lockedPipelineState
+	system string // the identifier of the stream's server
 	// decisionVersion is incremented to invalidate the decoder's cached decisions about which
 	// tables to skip, for example when a skipped table is about to be captured.
 	decisionVersion atomic.Uint64
@@ -109,6 +110,13 @@ func (t *SkippedTables) OnUndecodableRow(ctx context.Context, oid uint32, name s
 // the rows of a table.
 func (t *SkippedTables) ShouldSkipRowsOfTable(ctx context.Context, oid uint32, name string) (skips bool, err error) {
 	registered := t.capturedTableName(oid)
+	if err := t.reportNameInWAL(ctx, oid, name, registered); err != nil {
+		return false, err
+	}
+	if !t.selector.Captures(name) { // a skip rule has followed the table
+		return true, nil
+	}
+
 	if registered == name || registered == "" && t.canBeCaptured(oid) {
 		return false, nil
 	}

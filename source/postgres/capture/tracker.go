@@ -144,6 +144,7 @@ func (s *lockedPipelineState) recordGaps(ctx context.Context, gaps []source.Gap)
 // the pipeline is supposed to capture.
 func (tr *Tracker) Start(ctx context.Context, conn *pgx.Conn, at server.Position) (_ []catalog.Table, err error) {
 	tr.startPosition = at
+	tr.Skipped.system = at.System
 	tr.comparedTables = nil // the result must have all published tables
 	tr.gaps = gapFinder{at, tr.log}
 	tr.keys.loadPrimaryKeys(tr.memory.CapturedTables())
@@ -307,6 +308,10 @@ func (tr *Tracker) setInventory(inv tableInventory) {
 // applyCatalogChanges updates the stored list of captured tables, and the publication, after the
 // catalog has changed. It returns the published ones among the tables that it has examined.
 func (tr *Tracker) applyCatalogChanges(ctx context.Context, conn *pgx.Conn, inv *tableInventory) ([]catalog.Table, error) {
+	if err := tr.reportRenames(ctx, inv); err != nil {
+		return nil, err
+	}
+
 	examined := tr.tablesToExamine(inv)
 	tr.comparedTables = nil // after an error, the next poll examines all tables
 	tr.allCaptured = false
@@ -395,6 +400,7 @@ func (tr *Tracker) syncCapturedTables(ctx context.Context, conn *pgx.Conn, inv *
 	if err != nil {
 		return err
 	}
+	markRenames(inv, before, after)
 	if gaps, err = tr.gaps.appendGapsForDoubts(ctx, conn, gaps, misnamed, before, after); err != nil {
 		return err
 	}
@@ -437,7 +443,7 @@ func (tr *Tracker) updateCapturedTableFromCatalog(ctx context.Context, c source.
 		return c, false, nil
 	case !tr.selector.Captures(e.Name):
 		if e.Name != c.Table {
-			tr.log.WarnContext(ctx, "a captured table was renamed, and no table rule matches its new name; its changes are no longer published",
+			tr.log.WarnContext(ctx, "a captured table was renamed, and no table rule matches its new name",
 				"table", c.Table, "now", e.Name)
 			return c, false, nil
 		}
