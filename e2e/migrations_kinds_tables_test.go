@@ -174,12 +174,21 @@ func reloadPartition(m *tableModel) []string {
 	}
 }
 
-// tableKinds give the table's name to another table, or take it away for a while.
+// tableKinds give the table's name to another table, or take it away.
 func tableKinds() []migrationKind {
+	// Under a wildcard, the new name has no options, and all keys of a consumer's copy must be alike.
+	renamable := when(isPlain, func(m *tableModel) bool { return m.rule.yaml == "" })
+
 	kinds := []migrationKind{
 		{name: "rename a table and back", resend: allowed, statements: func(m *tableModel) []string {
 			away := m.fresh("away")
 			return []string{renameTable(m.name, away), m.insert(away, m.parts[0]), renameTable(away, m.name)}
+		}},
+		{name: "rename a table", fits: renamable, resend: needed, noTransaction: true, statements: func(m *tableModel) []string {
+			return []string{m.rename()}
+		}},
+		{name: "rename a table behind a view", fits: renamable, resend: needed, noTransaction: true, statements: func(m *tableModel) []string {
+			return []string{m.rename(), "CREATE VIEW " + m.formerName + " AS SELECT * FROM " + m.name}
 		}},
 		{name: "swap in another table", resend: needed, noWrites: true, statements: func(m *tableModel) []string {
 			successor := drawOne(m.random, m.fresh("new"), "_"+m.name+"_new")
@@ -213,3 +222,14 @@ func tableKinds() []migrationKind {
 }
 
 func renameTable(from, to string) string { return fmt.Sprintf("ALTER TABLE %s RENAME TO %s", from, to) }
+
+// renamedSuffix ends the new name of a table, which the consumer accepts from the start.
+const renamedSuffix = "_renamed"
+
+// rename renames the table for good. It then gets only writes, because the model derives the names
+// of its types and indexes from its own.
+func (m *tableModel) rename() string {
+	m.formerName = m.name
+	m.name += renamedSuffix
+	return renameTable(m.formerName, m.name)
+}

@@ -39,7 +39,7 @@ func migrationKinds() []migrationKind {
 }
 
 func (k *migrationKind) fitsTable(m *tableModel) bool {
-	return !slices.ContainsFunc(k.fits, func(holds tableTest) bool { return !holds(m) })
+	return m.formerName == "" && !slices.ContainsFunc(k.fits, func(holds tableTest) bool { return !holds(m) })
 }
 
 // isHarmless reports whether nothing at all may happen.

@@ -120,6 +120,9 @@ func (f *migrationFixture) planRound(kinds []migrationKind) (steps []migrationSt
 	for i, table := range f.tables {
 		table.written = f.random.IntN(3) > 0
 		if table.kinds == nil {
+			if table.formerName != "" {
+				plans[i] = []migrationStep{{table: table, write: table.write(table.name)}}
+			}
 			continue
 		}
 

@@ -94,6 +94,8 @@ type tableModel struct {
 	random  *rand.Rand
 	rule    ruleOptions
 
+	formerName string // "" unless the table was renamed for good
+
 	id         *idType
 	key        []string
 	constraint string // the name of the primary key

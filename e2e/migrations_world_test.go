@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -162,7 +163,9 @@ func (f *migrationFixture) start() {
 func (f *migrationFixture) startConsumer() {
 	copies := map[string]*tableCopy{}
 	for _, table := range f.allTables() {
-		copies[f.qualified(table)] = table.copy
+		first := f.db.schema + "." + cmp.Or(table.formerName, table.name)
+		copies[first] = table.copy
+		copies[first+renamedSuffix] = table.copy
 	}
 	f.consumer = startCopying(f.t, f.consumerConfig, f.db.connect(), copies)
 }
@@ -290,7 +293,12 @@ func (f *migrationFixture) awaitRepairs() (status migrationStatus) {
 		f.hastenRepeatedRepairs(&status)
 
 		for _, table := range f.allTables() {
-			if pending := status.pendingWork(f.qualified(table)); pending != "" {
+			pending := status.pendingWork(f.qualified(table))
+			if former := f.db.schema + "." + table.formerName; slices.Contains(status.Pipelines[0].Tables, former) {
+				pending += status.pendingWork(former)
+			}
+
+			if pending != "" {
 				return fmt.Sprintf("%s: got %s, want it repaired\n%s", table.name, pending, table.describe())
 			}
 		}
