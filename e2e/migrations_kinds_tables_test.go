@@ -176,7 +176,7 @@ func reloadPartition(m *tableModel) []string {
 
 // tableKinds give the table's name to another table, or take it away.
 func tableKinds() []migrationKind {
-	// Under a wildcard, the new name has no options, and all keys of a consumer's copy must be alike.
+	// Under a wildcard, the new name has no options, so it would have other keys.
 	renamable := when(isPlain, func(m *tableModel) bool { return m.rule.yaml == "" })
 
 	kinds := []migrationKind{

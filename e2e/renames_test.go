@@ -115,7 +115,7 @@ func TestRenameRecipe_KeepsIndexerCurrentWithoutDeadLetter(t *testing.T) {
 	kafka := kafkaSection(brokers, 1)
 	oldRule := "- {match: public.products, topic: " + topic + "}"
 	newRule := "- {match: public.items, topic: " + topic + "}"
-	s := newSandbox(t, plainBuild, kafka, pipelineText("recipe", url, oldRule))
+	s := newSandbox(t, plainBuild, kafka, withBackfill(pipelineText("recipe", url, oldRule)))
 	n := s.start(t)
 	awaitRecords(t, 1, topic, "sweep=")
 
@@ -131,7 +131,7 @@ func TestRenameRecipe_KeepsIndexerCurrentWithoutDeadLetter(t *testing.T) {
 	awaitDocuments(2)
 
 	n.terminate(t)
-	s.rewrite(t, kafka, pipelineText("recipe", url, oldRule+"\n"+newRule))
+	s.rewrite(t, kafka, withBackfill(pipelineText("recipe", url, oldRule+"\n"+newRule)))
 	s.mustRun(t, "check")
 	n = s.start(t)
 	n.awaitState(t, "streaming")
@@ -146,7 +146,7 @@ func TestRenameRecipe_KeepsIndexerCurrentWithoutDeadLetter(t *testing.T) {
 	execute(t, url, "DROP VIEW products")
 
 	n.terminate(t)
-	s.rewrite(t, kafka, pipelineText("recipe", url, newRule))
+	s.rewrite(t, kafka, withBackfill(pipelineText("recipe", url, newRule)))
 	s.start(t)
 	execute(t, url, "DELETE FROM items WHERE id < 3")
 	awaitDocuments(1)

@@ -43,14 +43,14 @@ func TestEncode_BytesAreStable(t *testing.T) {
 			SetCapturedTables{
 				Pipeline: "shop", Epoch: 3,
 				Covered: []source.Coverage{{Table: "t", ID: "9", Since: "0/1", Until: "0/2", ListedAt: 5}, {
-					Table: "u", DropTime: 6, DropState: source.DropDue, DropKey: source.NewColumnList([]string{"k"}),
+					Table: "u", DropTime: 6, DropState: source.DropDue, DropKey: source.NewColumnList([]string{"k"}), RenamedTo: "v",
 				}},
 				Gaps: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x", Kind: source.GapInitial}},
 			}, "0603" + "0000000473686f70" + "0000000000000003" +
 				"0000000000000002" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" +
 				"0000000000000005" + "0000000000000000" +
 				"0000000175" + "000000000000000000000000" +
-				"0000000000000000" + "0000000000000006" + "00000003647565" + "0000000000000001" + "000000016b" +
+				"0000000000000000" + "0000000000000006" + "00000003647565" + "0000000000000001" + "000000016b" + "0000000176" +
 				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178" +
 				"00000007696e697469616c",
 		},

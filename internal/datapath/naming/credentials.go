@@ -58,7 +58,8 @@ func (k *Keeper) isScreened(table string) bool {
 	return k.cfg.HasConsumers && k.cfg.Router.IsUnnamed(table) && !k.cfg.IsStoreTable(table)
 }
 
-// releaseNamedTables forgets the credentials that the user has decided about. The caller holds k.mu.
+// releaseNamedTables forgets the credentials that the user has decided about. The caller holds
+// k.mu.
 func (k *Keeper) releaseNamedTables() {
 	k.released = nil
 	for table, known := range k.record.Credentials {

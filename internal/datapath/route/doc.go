@@ -22,7 +22,8 @@
 //
 // # Reading order
 //
-// Read the files in the order above, after route.go. names.go has the rules of renamed tables. Stores need more: the tables that no rule
+// Read the files in the order above, after route.go. Stores need more: the tables that no rule
 // names (store_tables.go, tenants.go), messages for the keys that a lookup has found
-// (store_updates.go), and the encoding of documents (document.go, document_key.go).
+// (store_updates.go), and the encoding of documents (document.go, document_key.go). names.go has
+// the rules of renamed and withheld tables.
 package route

@@ -31,8 +31,8 @@ type nameRules struct {
 	implicit    map[string]*rule // of renamed tables that no configured rule matches
 }
 
-// SetNames replaces the router's Names, which the caller must not modify afterwards. A stream caches
-// what the router says of a table, so only a name that it has not met yet may change meanwhile.
+// SetNames replaces the router's Names, which the caller must not modify afterwards. A stream
+// caches what the router says of a table, so meanwhile only a name that it has not met may change.
 func (r *Router) SetNames(names Names) {
 	n := &nameRules{
 		Names:       names,

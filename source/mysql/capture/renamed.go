@@ -30,9 +30,9 @@ func (t *Tracker) ReportRenames(ctx context.Context, old, renamed []string) erro
 	return nil
 }
 
-// followRename returns the RenamedTo of an entry after a statement, which has just dropped the entry
-// if isNew is set. An earlier rename follows its table, because a name without a rule has no entry
-// that could lead on.
+// followRename returns the RenamedTo of an entry after a statement, which has just dropped the
+// entry if isNew is set. An earlier rename follows its table, because a name without a rule has no
+// entry that could lead on.
 func (t *Tracker) followRename(c source.Coverage, gone *RemovedTables, isNew bool) string {
 	from := c.RenamedTo
 	if isNew {
