@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
 // Class says how the supervisor reacts to a failure.
@@ -61,7 +63,11 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	Risk string `json:"risk"` // which data may be lost; "" if none
 	// Fix is a command, or what to change in the config file; "" if nothing needs to be done.
 	Fix string `json:"fix"`
-	Err error  `json:"-"` // the error of the server or the library; may be nil
+	// Steps tells the code in Fix from its prose. WithFix sets both, and FixSteps reads them. Its
+	// contents may change between releases.
+	Steps step.List `json:"steps,omitempty"`
+
+	Err error `json:"-"` // the error of the server or the library; may be nil
 
 	// Unreachable is set if the server did not respond at all. Another node may then succeed where
 	// this node fails.
@@ -69,9 +75,6 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	// SQL holds the statements in Fix (the suggested remedy) that are safe to run without an
 	// operator's decision: see Finding.SQL.
 	SQL string `json:"-"`
-	// FixToPublish is set if Fix first offers a rule that skips a table. It is the rest of Fix, so
-	// that the rules for many tables can be listed in one block.
-	FixToPublish string `json:"-"`
 }
 
 // WithKind sets the kind, and returns f.
@@ -79,6 +82,15 @@ func (f *Fault) WithKind(kind FaultKind) *Fault {
 	f.Kind = kind
 	return f
 }
+
+// WithFix sets Fix to the text of the steps, and returns f.
+func (f *Fault) WithFix(steps step.List) *Fault {
+	f.Fix, f.Steps = steps.Fields()
+	return f
+}
+
+// FixSteps returns the steps of Fix.
+func (f *Fault) FixSteps() step.List { return step.Of(f.Fix, f.Steps) }
 
 // Summary returns what happened, with the error of the server or the library.
 func (f *Fault) Summary() string {
@@ -140,10 +152,9 @@ func Flatten(err error) Fault {
 		RowData:   f.RowData,
 		Verbatim:  f.Verbatim,
 		Risk:      f.Risk,
-		Fix:       f.Fix,
-
-		FixToPublish: f.FixToPublish,
 	}
+	flat.WithFix(f.FixSteps())
+
 	if f.Err != nil && !f.Verbatim {
 		flat.RowData = joinParts(f.RowData, f.Err.Error())
 	}

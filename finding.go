@@ -1,5 +1,7 @@
 package kafkasync
 
+import "github.com/kafkasync/kafkasync/internal/lib/step"
+
 // Severity says whether a pipeline can start in spite of a Finding.
 type Severity string
 
@@ -25,11 +27,13 @@ type Finding struct {
 	// operator's decision, each ending in a semicolon. 'kafkasync init' lists them.
 	SQL string `json:"-"`
 	// Subject is the table or the topic that the finding is about, if there is exactly one.
-	Subject string `json:"-"`
-	// Kind and FixToPublish are those of the Fault from which the finding was made.
-	Kind         FaultKind `json:"-"`
-	FixToPublish string    `json:"-"`
+	Subject string    `json:"-"`
+	Kind    FaultKind `json:"-"` // of the Fault from which the finding was made
+	Steps   step.List `json:"-"` // see Fault.Steps
 }
+
+// FixSteps returns the steps of Fix.
+func (f *Finding) FixSteps() step.List { return step.Of(f.Fix, f.Steps) }
 
 // FindingOf converts an error to a Finding, the result of a server check. If the error is a Fault,
 // its Risk field becomes Finding.Why.
@@ -37,6 +41,6 @@ func FindingOf(id string, err error) Finding {
 	doing, fault := FaultOf(err)
 	return Finding{
 		ID: id, Severity: SeverityError, Kind: fault.Kind,
-		What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix, SQL: fault.SQL, FixToPublish: fault.FixToPublish,
+		What: doing + fault.Summary(), Why: fault.Risk, Fix: fault.Fix, Steps: fault.Steps, SQL: fault.SQL,
 	}
 }

@@ -288,7 +288,7 @@ func gapTableRows(gaps []api.Gap) [][]string {
 			continue
 		}
 
-		if fix := g.SuggestedRemedy(); fix != "" {
+		if fix := g.SuggestedRemedy().String(); fix != "" {
 			cause += "\n" + withLabel("to fix", fix)
 		}
 		if cause == previousCause {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/kafkasync/kafkasync"
+	fixstep "github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -119,13 +120,12 @@ func (f *filler) sweepStaleDocsByVersion(ctx context.Context, version int64) err
 		// all rows to retry rejected documents, and another sweep will follow.
 		return nil
 	case known.MoreRejected && (known != answer.Record.Next || !known.Adopt):
-		return &kafkasync.Fault{
+		return new(kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("the purge of stale documents is postponed: more than %d documents were rejected, "+
 				"and the purge would delete their last good versions", record.MaxListedRejections),
-			Fix: "fix the cause of the rejections in the query or the target; " +
-				"or, to delete the rejected documents too: kafkasync store rebuild " + f.gen.store.cfg.Name,
-		}
+		}).WithFix("fix the cause of the rejections in the query or the target; " +
+			"or, to delete the rejected documents too: " + fixstep.Command("kafkasync store rebuild "+f.gen.store.cfg.Name))
 	}
 
 	return f.gen.target.Writer.DeleteBelowVersion(ctx, f.gen.name, version)
@@ -212,13 +212,12 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 	case record.HoldSwitch.Withholds(had, has):
 		return record.NewDeleteGuardError(condition.HeldSwitch, name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
 	case next.HasManyRejections(has) && !former.HasManyRejections(had) && had > 0:
-		return condition.Mark(condition.HeldSwitch, condition.NeedsApproval, &kafkasync.Fault{
+		return condition.Mark(condition.HeldSwitch, condition.NeedsApproval, new(kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("searches still use the current index, because more than %d documents were rejected during the reindex",
 				record.MaxListedRejections),
-			Fix: "correct the query or the settings in the config file; " +
-				"or, to switch to the new index anyway: kafkasync store adopt " + name,
-		})
+		}).WithFix("correct the query or the settings in the config file; "+
+			"or, to switch to the new index anyway: "+fixstep.Command("kafkasync store adopt "+name)))
 	case had > 0:
 		return failingTenantsHold(name, next)
 	}

@@ -148,7 +148,7 @@ func (m *monitor) checkMappingFitsQuery(ctx context.Context, answer *record.Answ
 
 	check := &mappingCheck{at: time.Now(), cut: len(known.Fractions.Cut)}
 	for _, one := range slices.Concat(found, unrepairable) {
-		check.warnings = append(check.warnings, kafkasync.Fault{Class: kafkasync.Wait, What: one.What, Risk: one.Why, Fix: one.Fix})
+		check.warnings = append(check.warnings, kafkasync.Fault{Class: kafkasync.Wait, What: one.What, Risk: one.Why, Fix: one.Fix, Steps: one.Steps})
 	}
 	m.gen.mapping.Store(check)
 	return nil

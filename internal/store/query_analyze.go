@@ -107,7 +107,7 @@ func (s *Store) checkQuery(ctx context.Context) error {
 			f.Severity = kafkasync.SeverityError
 		}
 
-		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix}
+		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix, Steps: f.Steps}
 		switch f.Severity {
 		case kafkasync.SeverityError:
 			s.queryErr = condition.Mark(condition.QueryFails, condition.Blocks, &fault)

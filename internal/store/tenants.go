@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	fixstep "github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source/tenant"
@@ -66,10 +67,9 @@ func failingTenantsHold(store string, next *record.Generation) error {
 		return nil
 	}
 
-	return &condition.Error{Kind: condition.HeldSwitch, Effect: condition.NeedsApproval, Tenants: next.Tenants.Failing, Err: &kafkasync.Fault{
+	return &condition.Error{Kind: condition.HeldSwitch, Effect: condition.NeedsApproval, Tenants: next.Tenants.Failing, Err: new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What: "searches still use the current index, because the new one lacks the failing tenants " +
 			human.ListUpTo(next.Tenants.Failing, 5),
-		Fix: "fix the cause that 'kafkasync status' shows for them; or, to switch to the new index anyway: kafkasync store adopt " + store,
-	}}
+	}).WithFix("fix the cause that 'kafkasync status' shows for them; or, to switch to the new index anyway: " + fixstep.Command("kafkasync store adopt "+store))}
 }

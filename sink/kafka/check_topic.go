@@ -83,7 +83,7 @@ func (a *topicAdmin) checkCompaction(t Topic, settings map[string]string) []kafk
 		all = append(all, finding.Warning(finding.TopicCompaction,
 			fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
 			whyTruncateWouldStop,
-			a.adviceForTruncateOnCompactedTopic(t.Name)))
+			a.adviceForTruncateOnCompactedTopic(t.Name).String()))
 	}
 
 	found := kafkasync.Finding{ID: finding.TopicCompaction, Severity: kafkasync.SeverityWarning}

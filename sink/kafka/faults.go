@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/sink"
 )
 
@@ -42,13 +43,12 @@ func (s *Sink) fatalProducerFault(err error) error {
 	}
 
 	if rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed, ck.ErrTopicAuthorizationFailed) {
-		return &kafkasync.Fault{
+		return new(kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  "Kafka does not allow kafkasync to use an idempotent producer",
-			Fix: "grant the Write ACL on the topics; brokers before 2.8 also require: " +
-				s.cfg.formatGrantACLCommand("--cluster --operation IdempotentWrite"),
-			Err: err,
-		}
+			Err:   err,
+		}).WithFix("grant the Write ACL on the topics; brokers before 2.8 also require: " +
+			step.Command(s.cfg.formatGrantACLCommand("--cluster --operation IdempotentWrite")))
 	}
 	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the idempotent producer failed and is being replaced", Err: err}
 }
@@ -98,13 +98,12 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 			Fix:   "lower the pipeline's backfill_rate, or raise the Kafka cluster's throughput limit (on Azure Event Hubs, add throughput units)",
 		}
 	case rdkafka.IsCode(err, ck.ErrInvalidTimestamp):
-		return &kafkasync.Fault{
+		return new(kafkasync.Fault{
 			Class: kafkasync.Wait,
 			Err:   err,
 			What:  fmt.Sprintf("the topic %s rejects messages, because the clock of this node is too far from the brokers' clock", refused.topic),
-			Fix: "synchronize the clock of this node, or let the brokers set " +
-				"the timestamps: " + s.admin.formatAlterTopicCommand(refused.topic, timestampType+"=LogAppendTime"),
-		}
+		}).WithFix("synchronize the clock of this node, or let the brokers set " +
+			"the timestamps: " + step.Command(s.admin.formatAlterTopicCommand(refused.topic, timestampType+"=LogAppendTime")))
 	default:
 		return s.admin.explainTopicError(refused.topic, err)
 	}
@@ -127,7 +126,7 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 	if i := slices.IndexFunc(msgs, keyless); i >= 0 {
 		fault.What = fmt.Sprintf("the topic %s rejects the truncate message for table %s: the topic is compacted, and the message has no key",
 			topic, msgs[i].Table)
-		fault.Fix = s.admin.adviceForTruncateOnCompactedTopic(topic)
+		fault.WithFix(s.admin.adviceForTruncateOnCompactedTopic(topic))
 		refused.Keyless = true
 	}
 	return fault
@@ -136,29 +135,27 @@ func (s *Sink) invalidRecordFault(topic string, err error, msgs []kafkasync.Mess
 // topicDeletedFault describes a topic that was deleted while it was in use. After restarting, the
 // pipeline creates the topic, or waits for an operator to create it.
 func (a *topicAdmin) topicDeletedFault(name string, err error) error {
-	fix := "no action is needed: the pipeline restarts and creates the topic"
+	fix := step.Prose("no action is needed: the pipeline restarts and creates the topic")
 	if !a.cfg.Topics.Create {
-		fix = a.formatCreateTopicCommand(name)
+		fix = step.Command(a.formatCreateTopicCommand(name))
 	}
 
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the topic %s was deleted while it was in use", name),
 		Risk:  "the messages that consumers had not read yet, and the topic's delay messages",
-		Fix:   fix,
 		Err:   err,
-	}
+	}).WithFix(fix)
 }
 
 // missingTopicFault describes a missing topic when kafka.topics.create is false.
 func (a *topicAdmin) missingTopicFault(name string, err error) error {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		Kind:  faultkind.TopicMissing,
 		What:  fmt.Sprintf("the topic %s does not exist, and kafka.topics.create is false", name),
-		Fix:   a.formatCreateTopicCommand(name),
 		Err:   err,
-	}
+	}).WithFix(step.Command(a.formatCreateTopicCommand(name)))
 }
 
 // explainTopicError turns a Kafka error about a topic into a Fault. For an unknown error code it
@@ -174,10 +171,10 @@ func (a *topicAdmin) explainTopicError(name string, err error) error {
 	case ck.ErrTopicAuthorizationFailed, ck.ErrClusterAuthorizationFailed:
 		fault.Kind = faultkind.TopicDenied
 		fault.What = fmt.Sprintf("Kafka does not allow kafkasync to use the topic %s", name)
-		fault.Fix = a.commandToGrantTopicAccess(name)
+		fault.WithFix(step.Command(a.commandToGrantTopicAccess(name)))
 	case ck.ErrPolicyViolation:
 		fault.What = fmt.Sprintf("a broker policy forbids creating the topic %s with the settings that kafkasync uses", name)
-		fault.Fix = a.formatCreateTopicCommand(name)
+		fault.WithFix(step.Command(a.formatCreateTopicCommand(name)))
 	case ck.ErrInvalidReplicationFactor:
 		fault.What = fmt.Sprintf("the topic %s cannot be created with the brokers' default number of replicas", name)
 		if replicas := a.cfg.Topics.Replication; replicas > 0 {
@@ -225,19 +222,18 @@ func (s *Sink) noResponseFault(silent time.Duration) error {
 		return client.UnreachableFault(err)
 	}
 
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("Kafka at %s has not acknowledged any message for %s", s.cfg.bootstrapServers(), silent.Round(time.Second)),
 		Err:   err,
-		Fix: "check that each partition has a leader and enough in-sync replicas (min.insync.replicas): " +
-			s.cfg.kafkaCLICommand("kafka-topics.sh") + " --describe --under-min-isr-partitions",
-	}
+	}).WithFix("check that each partition has a leader and enough in-sync replicas (min.insync.replicas): " +
+		step.Command(s.cfg.kafkaCLICommand("kafka-topics.sh")+" --describe --under-min-isr-partitions"))
 }
 
 // adviceForTruncateOnCompactedTopic returns the advice for an operator whose compacted topic cannot
 // take TRUNCATE messages.
-func (a *topicAdmin) adviceForTruncateOnCompactedTopic(topic string) string {
-	return "set truncate: skip in the table rule, or run: " + a.formatAlterTopicCommand(topic, cleanupPolicy+"=delete")
+func (a *topicAdmin) adviceForTruncateOnCompactedTopic(topic string) step.List {
+	return "set truncate: skip in the table rule, or run: " + step.Command(a.formatAlterTopicCommand(topic, cleanupPolicy+"=delete"))
 }
 
 func (a *topicAdmin) commandToGrantTopicAccess(name string) string {

@@ -71,7 +71,7 @@ func (r *Replica[C]) labelAsReplicaError(err error) error {
 	doing, fault := kafkasync.FaultOf(err)
 	rename := strings.NewReplacer(".url", ".read_url")
 	fault.What = "read_url: " + rename.Replace(doing+fault.What)
-	fault.Fix = rename.Replace(fault.Fix)
+	fault.WithFix(fault.FixSteps().Map(rename.Replace))
 	fault.Operation, fault.Cause = "", "" // the headline must name the replica
 	return &fault
 }

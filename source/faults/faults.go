@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
 // Pipeline is a placeholder for the pipeline's name as the first argument of a command in a Fault's
@@ -34,10 +35,11 @@ func WithPipelineName(err error, pipeline string) error {
 		return err
 	}
 	// A fault of another package may be a context's cause, which other goroutines are reading.
-	if fix := InsertPipelineName(fault.Fix, pipeline); fix != fault.Fix {
-		fault.Fix = fix
+	insert := func(text string) string { return InsertPipelineName(text, pipeline) }
+	if insert(fault.Fix) != fault.Fix {
+		fault.WithFix(fault.FixSteps().Map(insert))
 	}
-	if text := InsertPipelineName(err.Error(), pipeline); text != err.Error() {
+	if text := insert(err.Error()); text != err.Error() {
 		return &namedError{err, text}
 	}
 	return err
@@ -97,33 +99,43 @@ func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, er
 }
 
 // NewRetryableFault returns a Fault of class Wait: the pipeline retries until the cause is removed.
-func NewRetryableFault(what, fix string) *kafkasync.Fault {
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
+func NewRetryableFault[T string | step.List](what string, fix T) *kafkasync.Fault {
+	return new(kafkasync.Fault{Class: kafkasync.Wait, What: what}).WithFix(step.From(fix))
 }
 
 // DatabaseKindChangedFault returns the Fault for a pipeline whose stored position is from a
 // different kind of database than the configured source.
 func DatabaseKindChangedFault(configuredKind, position string) *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the source is now %s, but the stored position is from a different kind of database: %s",
 			configuredKind, position),
-		Fix: "correct the source in the config file; or, if this server replaces the previous one, run: " + NewSlot,
-	}
+	}).WithFix("correct the source in the config file; or, if this server replaces the previous one, run: " + step.Command(NewSlot))
 }
 
 // Fix is a remedy that is suggested to the operator. Text is the whole advice. SQL is only the
-// statements in Text, which `kafkasync init` lists: see kafkasync.Finding.SQL. For ToPublish, see
-// kafkasync.Fault.FixToPublish.
-type Fix struct{ Text, SQL, ToPublish string }
+// statements in Text, which `kafkasync init` lists: see kafkasync.Finding.SQL.
+type Fix struct {
+	Text step.List
+	SQL  string
+}
 
-// SQLFix returns a suggested remedy that consists of SQL statements, followed by a remark.
-func SQLFix(sql, remark string) Fix { return Fix{Text: sql + remark, SQL: sql} }
+// SQLFix returns a suggested remedy that consists of SQL statements, followed by a comment or by
+// statements that need an operator's decision.
+func SQLFix(sql, remark string) Fix { return Fix{Text: step.SQL(sql + remark), SQL: sql} }
 
-// Append returns the Fix with more text at its end.
-func (f Fix) Append(text string) Fix { return Fix{Text: f.Text + text, SQL: f.SQL} }
+// Append returns the Fix with more text in its last step.
+func (f Fix) Append(text string) Fix {
+	all := f.Text.All()
+	if len(all) == 0 {
+		return Fix{Text: step.Prose(text)}
+	}
+
+	all[len(all)-1].Text += text
+	return Fix{Text: step.Concat(all), SQL: f.SQL}
+}
 
 // ToRetryableFault returns a Fault of class Wait (retried until the cause is removed) that suggests
 // f as the remedy.
 func (f Fix) ToRetryableFault(what string) *kafkasync.Fault {
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: f.Text, SQL: f.SQL, FixToPublish: f.ToPublish}
+	return new(kafkasync.Fault{Class: kafkasync.Wait, What: what, SQL: f.SQL}).WithFix(f.Text)
 }

@@ -1,7 +1,6 @@
 package faults
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -9,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -25,13 +25,20 @@ const orPublish = "\nor, to publish a table: "
 // the table needs. If nobody has asked for the table by name, a rule that skips it comes first.
 func AdviseSkipping(rules source.TableRules, table, toPublish string) Fix {
 	if !rules.IsCapturedOnlyByWildcard(table) {
-		return Fix{Text: toPublish}
+		return Fix{Text: step.Prose(toPublish)}
 	}
-	return Fix{Text: skipRules([]string{table}) + orPublish + toPublish, ToPublish: toPublish}
+	return Fix{Text: skipRules([]string{table}) + step.Instead(orPublish) + step.Prose(toPublish)}
 }
 
-func skipRules(tables []string) string {
-	lines := []string{"to skip what cannot be published, put these rules first under the pipeline's tables, and restart:"}
+// WithoutSkipping returns a fix without the steps that skip its table, and whether it had them.
+func WithoutSkipping(fix step.List) (toPublish step.List, skips bool) {
+	all := fix.All()
+	at := slices.IndexFunc(all, func(s step.Step) bool { return s.Kind == step.KindInstead })
+	return step.Concat(all[at+1:]), at >= 0
+}
+
+func skipRules(tables []string) step.List {
+	var lines []string
 	for _, table := range tables[:min(len(tables), MaxPasted)] {
 		lines = append(lines, "  - {"+source.MatchOf(table)+", skip: true}")
 	}
@@ -39,28 +46,30 @@ func skipRules(tables []string) string {
 	if more := len(tables) - MaxPasted; more > 0 {
 		lines = append(lines, fmt.Sprintf("  # and %s more; for the same table in many schemas, write * in place of the schema", human.WithCommas(more)))
 	}
-	return strings.Join(lines, "\n")
+	return "to skip what cannot be published, put these rules first under the pipeline's tables, and restart:\n" +
+		step.Config(strings.Join(lines, "\n"))
 }
 
 // Cause holds the fixes of the tables that have the same problem.
 type Cause struct {
 	Tables   []string
-	Fixes    []Fix // in the order of Tables
+	Fixes    []step.List // in the order of Tables
 	MaxFixes int
 }
 
 // MergeFixes returns one fix for each cause. The rules that skip tables form one block, in the fix
 // of the first cause that has any. more ends a shortened fix, and says where the others are listed.
-func MergeFixes(causes []Cause, more string) []string {
-	merged := make([]string, len(causes))
+func MergeFixes(causes []Cause, more string) []step.List {
+	merged := make([]step.List, len(causes))
 	var skipped []string
 	var skipping []int
 
 	for i, c := range causes {
-		fixes := make([]string, len(c.Fixes))
+		fixes := make([]step.List, len(c.Fixes))
 		for j, fix := range c.Fixes {
-			fixes[j] = cmp.Or(fix.ToPublish, fix.Text)
-			if fix.ToPublish != "" {
+			toPublish, skips := WithoutSkipping(fix)
+			fixes[j] = toPublish
+			if skips {
 				skipped = append(skipped, c.Tables[j])
 				skipping = slicesx.AppendNew(skipping, i)
 			}
@@ -79,14 +88,12 @@ func MergeFixes(causes []Cause, more string) []string {
 // JoinFixes joins up to limit different fixes, which are usually SQL statements, into a script with
 // one on each line. If all end in the same SQL comment, only the last line keeps that comment. For
 // more, see MergeFixes.
-func JoinFixes(fixes []string, limit int, more string) string {
-	const remark = " -- "
-
-	var different []string
+func JoinFixes(fixes []step.List, limit int, more string) step.List {
+	var different []step.List
 	seen := map[string]bool{"": true}
 	for _, fix := range fixes {
-		if !seen[fix] {
-			seen[fix] = true
+		if text := fix.String(); !seen[text] {
+			seen[text] = true
 			different = append(different, fix)
 		}
 	}
@@ -95,21 +102,30 @@ func JoinFixes(fixes []string, limit int, more string) string {
 	}
 
 	listed := different[:min(len(different), limit)]
-	before := listed[:len(listed)-1]
-	last := listed[len(before)]
-	ending := remark
-	if at := strings.LastIndex(quote.Mask(last), remark); at >= 0 {
-		ending = last[at:]
-	}
-	if !slices.ContainsFunc(before, func(fix string) bool { return !strings.HasSuffix(fix, ending) }) {
-		for i := range before {
-			before[i] = strings.TrimSuffix(before[i], ending)
+	_, shared := cutComment(listed[len(listed)-1])
+	script := slices.Clone(listed)
+	for i, fix := range listed[:len(listed)-1] {
+		statements, comment := cutComment(fix)
+		if comment != shared {
+			script = listed
+			break
 		}
+		script[i] = statements
 	}
 
-	text := strings.Join(listed, "\n")
+	joined := step.Join("\n", script...)
 	if omitted := len(different) - len(listed); omitted > 0 {
-		text += "\n" + quote.SQLComment("and "+human.WithCommas(omitted)+" more, "+more)
+		joined += "\n" + step.SQL(quote.SQLComment("and "+human.WithCommas(omitted)+" more, "+more))
 	}
-	return text
+	return joined
+}
+
+// cutComment splits a fix, which is not empty, before the SQL comment that ends it.
+func cutComment(fix step.List) (rest step.List, comment string) {
+	all := fix.All()
+	last := &all[len(all)-1]
+	if at := strings.LastIndex(quote.Mask(last.Text), " -- "); at >= 0 {
+		last.Text, comment = last.Text[:at], last.Text[at:]
+	}
+	return step.Concat(all), comment
 }

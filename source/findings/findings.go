@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -28,13 +29,13 @@ func (l *List) All() []kafkasync.Finding { return append(slices.Clone(l.problems
 
 // Errorf reports a problem that keeps a pipeline from starting, or would lose changes.
 func (l *List) Errorf(id, why, fix, what string, args ...any) {
-	l.report(id, kafkasync.SeverityError, why, faults.Fix{Text: fix}, what, args)
+	l.report(id, kafkasync.SeverityError, why, faults.Fix{Text: step.Prose(fix)}, what, args)
 }
 
 // Warnf reports a problem that lets the pipeline run, but would cause avoidable harm during a later
 // outage or failover. An example is a short binlog retention.
 func (l *List) Warnf(id, why, fix, what string, args ...any) {
-	l.report(id, kafkasync.SeverityWarning, why, faults.Fix{Text: fix}, what, args)
+	l.report(id, kafkasync.SeverityWarning, why, faults.Fix{Text: step.Prose(fix)}, what, args)
 }
 
 // ErrorWithSQLFixf is Errorf for a suggested remedy that contains SQL statements.
@@ -51,7 +52,7 @@ func (l *List) WarnWithSQLFixf(id, why string, fix faults.Fix, what string, args
 func (l *List) WarnOfFault(id, table, why string, fault *kafkasync.Fault) {
 	l.Add(kafkasync.Finding{
 		ID: id, Severity: kafkasync.SeverityWarning, Subject: table, Kind: fault.Kind,
-		What: fault.What, Why: why, Fix: fault.Fix,
+		What: fault.What, Why: why, Fix: fault.Fix, Steps: fault.Steps,
 	})
 }
 
@@ -66,7 +67,8 @@ func (l *List) Add(problem kafkasync.Finding) {
 }
 
 func newFinding(id string, severity kafkasync.Severity, why string, fix faults.Fix, what string, args []any) kafkasync.Finding {
-	f := kafkasync.Finding{ID: id, Severity: severity, What: fmt.Sprintf(what, args...), Why: why, Fix: fix.Text, SQL: fix.SQL}
+	f := kafkasync.Finding{ID: id, Severity: severity, What: fmt.Sprintf(what, args...), Why: why, SQL: fix.SQL}
+	f.Fix, f.Steps = fix.Text.Fields()
 	for _, arg := range args {
 		if table, ok := arg.(Table); ok {
 			f.Subject = string(table)
@@ -88,7 +90,7 @@ func (l *List) Okf(id, what string, args ...any) {
 // has reported a problem.
 func (l *List) Hintf(id, why, fix, what string, args ...any) {
 	if !l.HasProblem(id) {
-		l.passed = append(l.passed, newFinding(id, kafkasync.SeverityOK, why, faults.Fix{Text: fix}, what, args))
+		l.passed = append(l.passed, newFinding(id, kafkasync.SeverityOK, why, faults.Fix{Text: step.Prose(fix)}, what, args))
 	}
 }
 
@@ -117,8 +119,8 @@ func (l *List) ReportTableFailure(id, table string, err error, fillPlaceholders 
 		}
 		if fault.Fix != "" {
 			f.Fix = fillPlaceholders(fault.Fix)
+			f.Steps = fault.Steps
 			f.SQL = fillPlaceholders(fault.SQL)
-			f.FixToPublish = fault.FixToPublish
 		}
 	}
 

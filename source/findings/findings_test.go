@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
@@ -84,7 +86,7 @@ func TestJoinNames_TruncatesLongList(t *testing.T) {
 }
 
 func TestList_SetsSubjectOfTables(t *testing.T) {
-	fault := &kafkasync.Fault{Kind: "k", What: "wrong", Fix: "skip it, or mend it", FixToPublish: "mend it"}
+	fault := new(kafkasync.Fault{Kind: "k", What: "wrong"}).WithFix("skip it" + step.Instead(", or ") + "mend it")
 
 	var l findings.List
 	l.Warnf("A1", "why", "fix", "column %s of %s is wrong", "c", findings.Table("s.a"))
@@ -95,9 +97,10 @@ func TestList_SetsSubjectOfTables(t *testing.T) {
 
 	var got []string
 	for _, f := range l.All() {
-		got = append(got, fmt.Sprintf("%s/%s/%s", f.Subject, f.Kind, f.FixToPublish))
+		toPublish, _ := faults.WithoutSkipping(f.FixSteps())
+		got = append(got, fmt.Sprintf("%s/%s/%s", f.Subject, f.Kind, toPublish))
 	}
-	if want := []string{"s.a//", "//", "s.c/k/", "s.d/k/mend it", "s.e//"}; !slices.Equal(got, want) {
+	if want := []string{"s.a//fix", "//fix", "s.c/k/mend it", "s.d/k/mend it", "s.e//fix"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

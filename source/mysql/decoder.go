@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
@@ -158,7 +159,7 @@ func (dec *decoder) handleOtherEvent(ctx context.Context, e *events.Event) error
 			fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
 			"any row changes in the unsupported event",
-			"install a newer version of kafkasync; or run "+server.FixNewSlot,
+			"install a newer version of kafkasync; or run "+step.Command(server.FixNewSlot),
 		), tables...)
 	}
 }
@@ -171,7 +172,7 @@ func (dec *decoder) handleIncident(ctx context.Context, e *events.Event) error {
 	err := dec.coverage.SkipUnreadableEvent(ctx, server.StopFault(
 		"the server has recorded in its binlog that changes are missing (an incident event)",
 		"changes that the server could not log",
-		server.FixNewSlot,
+		step.Command(server.FixNewSlot),
 	).WithKind(faultkind.NeedsRecovery), dec.coverage.CapturedTables()...)
 
 	if err != nil || !dec.tx.open || dec.tx.untilCommit {
@@ -280,14 +281,13 @@ func (dec *decoder) addRows(ctx context.Context, b *source.Batch, e *events.Even
 		dec.rowsAlreadyBatched = 0
 
 	case errors.Is(err, rows.ErrPartial):
-		err = &kafkasync.Fault{
+		err = new(kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  "a row of " + d.table.Name + " cannot be read",
 			Err:   err,
 			Risk:  "the change to this row",
-			Fix: server.AdviceToSetVariable("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
-				"temporarily remove the column from payload: in the table's rule, or run " + server.FixNewSlot,
-		}
+		}).WithFix(step.Prose(server.AdviceToSetVariable("binlog_row_value_options = ''")+". To get past the changes that are already in the binlog, "+
+			"temporarily remove the column from payload: in the table's rule, or run ") + step.Command(server.FixNewSlot))
 
 	case !d.description.Logged && (callbackErr == nil || errors.Is(err, errNullInPrimaryKey)):
 		dec.rowsAlreadyBatched = 0
@@ -356,7 +356,7 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 		fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
 		"the change to this row",
-		server.AdviceToSetVariable("binlog_row_image = 'FULL'")+". To get past the changes that are already in the binlog, "+
-			"temporarily remove the column from key: and payload: in the table's rule, or run "+server.FixNewSlot,
+		step.Prose(server.AdviceToSetVariable("binlog_row_image = 'FULL'")+". To get past the changes that are already in the binlog, "+
+			"temporarily remove the column from key: and payload: in the table's rule, or run ")+step.Command(server.FixNewSlot),
 	)
 }

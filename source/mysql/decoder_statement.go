@@ -9,6 +9,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
@@ -106,13 +107,12 @@ func (h *statementHandler) isServerGeneratedDelete(sql string) bool {
 
 // statementBasedBinlogFault returns the fault for DML that was logged as a statement.
 func statementBasedBinlogFault(table, redactedSQL string) *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop, Err: errors.New(redactedSQL),
 		What: fmt.Sprintf("a change of %s was written to the binlog as a statement instead of as rows", table),
 		Risk: "the rows of " + table + " that this statement changed",
-		Fix: "SET GLOBAL binlog_format = 'ROW' (" + server.HostedHint + "), and reconnect all clients, since sessions keep the old value; " +
-			"then run " + server.FixNewSlot,
-	}
+	}).WithFix("SET GLOBAL binlog_format = 'ROW' (" + server.HostedHint + "), and reconnect all clients, since sessions keep the old value; " +
+		"then run " + step.Command(server.FixNewSlot))
 }
 
 // describeSideEffects returns why a statement may have changed tables that it does not name, or

@@ -12,6 +12,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
@@ -120,7 +121,7 @@ func (p *preparedXA) buffer(xid string, e *events.Event) error {
 		return server.StopFault(
 			fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPreparedXABytes>>20),
 			"the changes of these transactions, which kafkasync must hold in memory until they commit",
-			"commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run "+server.FixNewSlot,
+			"commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run "+step.Command(server.FixNewSlot),
 		)
 	}
 

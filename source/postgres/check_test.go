@@ -488,7 +488,7 @@ func TestCheck_ReportsErrorAndRemedyForEachMisconfiguredTable(t *testing.T) {
 			`CREATE PUBLICATION "shop" FOR TABLE ONLY "public"."products", ONLY "public"."tags" ` +
 			`WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true); -- run this as a superuser, or as a role that owns the tables and has CREATE on the database`,
 		`P14 public.cache cannot be published: it is an unlogged table -> ` +
-			faults.AdviseSkipping(router, "public.cache", "make it logged (ALTER TABLE ... SET LOGGED), which writes it to the WAL once").Text,
+			faults.AdviseSkipping(router, "public.cache", "make it logged (ALTER TABLE ... SET LOGGED), which writes it to the WAL once").Text.String(),
 		`T03 public.notes has no primary key, and its unique index is not its replica identity -> ` +
 			`BEGIN; ALTER TABLE "public"."notes" REPLICA IDENTITY USING INDEX "notes_a_key"; ALTER PUBLICATION "shop" ADD TABLE ONLY "public"."notes"; COMMIT; ` +
 			`-- the index becomes the key, unless you set key: in the table's rule; or set skip: true there`,

@@ -279,7 +279,7 @@ func (m *monitor) stopConfirmGate(ctx context.Context, err error) {
 
 	_, cause := kafkasync.FaultOf(err)
 	m.warnings.unsafe.Store(&kafkasync.Fault{
-		Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile", Fix: cause.Fix,
+		Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile", Fix: cause.Fix, Steps: cause.Steps,
 		What: "the slot does not advance, because the monitoring connection fails: " + cause.Summary(),
 	})
 }

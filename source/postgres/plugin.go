@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -217,16 +218,16 @@ func (s *stream) explainIfServerCannotSendTx(err error) error {
 	}
 
 	cause := "a changed row " + server.WhyServerCannotSendRow(pg)
-	fault := &kafkasync.Fault{
+	fault := new(kafkasync.Fault{
 		Class: kafkasync.Stop, Kind: faultkind.NeedsRecovery, Err: server.OneLine(pg),
 		What: doing + ": " + cause, Operation: doing, Cause: cause,
-		Risk: "the transaction that changed the row", Fix: faults.NewSlot,
-	}
+		Risk: "the transaction that changed the row",
+	}).WithFix(step.Command(faults.NewSlot))
 	if !s.decoder.Open {
 		return source.WrapInLostError(fault)
 	}
 
 	after := s.at.WithLSN(s.decoder.CommitLSN + 1)
-	fault.Fix = fmt.Sprintf(fixSkipTransaction, after.Encode())
+	fault.WithFix(step.Command(fmt.Sprintf(fixSkipTransaction, after.Encode())))
 	return &source.LostError{Err: fault, After: after.Encode()}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
@@ -93,17 +94,16 @@ func (v *verdict) scanFault(tenant string) error {
 		return nil
 	}
 
-	fix := "kafkasync check"
+	fix := step.Command("kafkasync check")
 	if a := slicesx.Find(t.Advice, func(a source.Advice) bool { return a.Kind == source.AdviceIndex && a.Fix != "" }); a != nil {
-		fix = renamer(anyTenant, tenant).Replace(a.Fix) + "\n" + seeCheck
+		fix = step.SQL(renamer(anyTenant, tenant).Replace(a.Fix) + "\n" + seeCheck)
 	}
 
 	_, name := source.SplitName(t.Table)
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the query scans all rows (over %s) of %s to load one document", human.WithCommas(source.MaxScannedRows), name),
-		Fix:   fix,
-	}
+	}).WithFix(fix)
 }
 
 // Refusal says why the query cannot run for some tenants.
@@ -158,6 +158,9 @@ func withGrantsFor(groups []group, err error, maxFixes int) error {
 
 	_, fault := kafkasync.FaultOf(err)
 	fault.Fix = strings.Join(fixes, "\n")
+	if !slices.Contains(statements, "") {
+		fault.Steps = step.SQL(fault.Fix)
+	}
 	fault.SQL = strings.Join(statements, "\n")
 	fault.Err = &all
 	return &fault

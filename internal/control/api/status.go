@@ -4,14 +4,16 @@
 package api
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -160,10 +162,9 @@ func (p Pipeline) IsStalled() bool {
 
 // FaultOfItsStores returns the error that the pipeline's stores have while it is not streaming.
 func (p Pipeline) FaultOfItsStores() *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		What: "pipeline " + p.Name + " is " + p.Shown() + ", so no changes reach the store",
-		Fix:  cmp.Or(p.AsFault().Fix, "kafkasync check"),
-	}
+	}).WithFix(cmp.Or(new(p.AsFault()).FixSteps(), step.Command("kafkasync check")))
 }
 
 // UncapturedTable is a table that is not captured, or only in part.
@@ -217,7 +218,8 @@ type Gap struct {
 	// Kind is omitted for ordinary missed changes.
 	Kind    source.GapKind `json:"kind,omitempty"`
 	Fix     string         `json:"fix"`
-	Closing bool           `json:"closing"` // a backfill will close it without operator action
+	Steps   step.List      `json:"steps,omitempty"` // see kafkasync.Fault.Steps
+	Closing bool           `json:"closing"`         // a backfill will close it without operator action
 	// Fault is the error of the waiting or failed backfill that should resend the missed rows; null
 	// if there is no such backfill. If Fault is set, Fix holds the error's full text.
 	Fault *kafkasync.Fault `json:"fault"`
@@ -245,11 +247,11 @@ func (g *Gap) ShouldListAsProblem() bool {
 func (g *Gap) NeedsManualBackfill() bool { return g.To != "" && !g.Closing && g.Fault == nil }
 
 // SuggestedRemedy returns the suggested remedy for the missed changes, for display.
-func (g *Gap) SuggestedRemedy() string {
+func (g *Gap) SuggestedRemedy() step.List {
 	if g.Fault != nil && g.Fault.Fix != "" {
-		return g.Fault.Fix
+		return g.Fault.FixSteps()
 	}
-	return g.Fix
+	return step.Of(g.Fix, g.Steps)
 }
 
 // Consumer is a consumer group of Kafka that reads topics of the pipelines.
@@ -303,8 +305,8 @@ type statusJSON struct {
 	Removed []Pipeline `json:"removed"`
 }
 
-// MarshalJSON writes nil lists as [], so that clients need not handle null as well.
-func (s Status) MarshalJSON() ([]byte, error) {
+// MarshalJSONTo writes nil lists as [], so that clients need not handle null as well.
+func (s Status) MarshalJSONTo(enc *jsontext.Encoder) error {
 	s.Cluster.Nodes = EmptyIfNil(s.Cluster.Nodes)
 	s.Stores = ReplaceNilListsInStores(s.Stores)
 	s.Delays = EmptyIfNil(s.Delays)
@@ -327,15 +329,10 @@ func (s Status) MarshalJSON() ([]byte, error) {
 		}
 	}
 
-	// Do not escape < and > here: the calling encoder escapes them if it is configured to.
-	var out bytes.Buffer
-	enc := json.NewEncoder(&out)
-	enc.SetEscapeHTML(false)
-	err := enc.Encode(statusJSON{plainStatus(s), removed})
-	return out.Bytes(), err
+	return jsonv2.MarshalEncode(enc, statusJSON{plainStatus(s), removed})
 }
 
-// UnmarshalJSON reads what MarshalJSON has written.
+// UnmarshalJSON reads what MarshalJSONTo has written.
 func (s *Status) UnmarshalJSON(text []byte) error {
 	var read statusJSON
 	if err := json.Unmarshal(text, &read); err != nil {

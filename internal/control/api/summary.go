@@ -180,7 +180,7 @@ func summarizeGaps(gaps []Gap) []Gap {
 
 		kind := Gap{Pipeline: g.Pipeline, From: g.From, To: g.To, Kind: g.Kind, Cause: g.Cause, Closing: g.Closing}
 		if g.Turn != nil { // the tables of a group must wait for the same thing
-			kind.Fix = g.Turn.Remedy("")
+			kind.Fix = g.Turn.Remedy("").String()
 		}
 		return g.Table, kind
 	}
@@ -191,7 +191,7 @@ func summarizeGaps(gaps []Gap) []Gap {
 		sum.Count = len(group)
 		if sum.Turn != nil {
 			sum.Turn = slices.MinFunc(group, func(a, b *Gap) int { return a.Turn.Since.Compare(b.Turn.Since) }).Turn
-			sum.Fix = sum.Turn.Remedy(StartBackfill{Pipeline: sum.Pipeline, Table: pattern}.CommandLine())
+			sum.Fix, sum.Steps = sum.Turn.Remedy(StartBackfill{Pipeline: sum.Pipeline, Table: pattern}.CommandLine()).Fields()
 		}
 		return sum
 	})

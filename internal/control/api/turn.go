@@ -1,6 +1,10 @@
 package api
 
-import "time"
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/lib/step"
+)
 
 // Turn describes the wait of a routine gap.
 type Turn struct {
@@ -11,7 +15,7 @@ type Turn struct {
 }
 
 // Remedy says when the table will be resent, and that a backfill command hastens that.
-func (t *Turn) Remedy(command string) string {
+func (t *Turn) Remedy(command string) step.List {
 	when := "after the routine repairs of other tables"
 	switch {
 	case t.Unread:
@@ -20,5 +24,5 @@ func (t *Turn) Remedy(command string) string {
 		when = "in its turn, from " + t.NotBefore.Format("2006-01-02 15:04 UTC")
 	}
 
-	return "wait: a routine repair will resend the table " + when + "\nto resend it now: " + command
+	return step.Prose("wait: a routine repair will resend the table "+when+"\nto resend it now: ") + step.Command(command)
 }

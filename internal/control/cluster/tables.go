@@ -79,7 +79,7 @@ func UncapturedTableFault(what, table string, covered []source.Coverage, problem
 	case problems[table] != nil:
 		doing, cause := kafkasync.FaultOf(problems[table])
 		fault.What += ": " + doing + cause.Summary()
-		fault.Fix = cmp.Or(cause.Fix, "wait until the table is captured")
+		fault.WithFix(cmp.Or(cause.FixSteps(), "wait until the table is captured"))
 	case len(names) == 0:
 		fault.Fix = "wait until the pipeline has started: 'kafkasync status' shows its tables"
 	default:

@@ -10,19 +10,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
 // nameTakenFault is the fault of an installation whose name another one owns.
 func nameTakenFault(name string, owner Owner) *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop,
 		Kind:  faultkind.NameTaken,
 		What:  fmt.Sprintf("the name %s belongs to another kafkasync on this Kafka cluster (%s)", name, owner),
 		Risk:  "nothing is published, because the two would mix their databases in the same topics and targets",
-		Fix: "if this is a second installation, such as staging, set another top-level name in its config file, " +
-			`other topics, as with topic: "staging.{table}" in each rule, and other targets; then restart it` + "\n" +
-			"if it replaces that installation, as after the loss of every data_dir: " + api.Adopt{}.CommandLine(),
-	}
+	}).WithFix("if this is a second installation, such as staging, set another top-level name in its config file, " +
+		`other topics, as with topic: "staging.{table}" in each rule, and other targets; then restart it` + "\n" +
+		"if it replaces that installation, as after the loss of every data_dir: " + step.Command(api.Adopt{}.CommandLine()))
 }
 
 func ownerUnknownFault(name string, err error) *kafkasync.Fault {
@@ -52,15 +52,14 @@ func topicsTakenFault(topics []string, writers []scan.Writer) *kafkasync.Fault {
 		origin = "from " + human.ListUpTo(slicesx.SortedSet(slicesx.Map(writers, describeWriter)), maxListed)
 	}
 
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop,
 		Kind:  faultkind.TopicTaken,
 		What:  subject + " records " + origin,
 		Risk:  "nothing is published there, because the ids could mislead the readers of those records, or replace the records",
-		Fix: `to publish elsewhere, set another topic in the table's rule, such as topic: "{pipeline}.{table}", or set skip: true` + "\n" +
-			"if the topic's readers keep its writers apart, set shared: true in the rule\n" +
-			"if this installation replaces the other writer: " + api.Adopt{}.CommandLine(),
-	}
+	}).WithFix(`to publish elsewhere, set another topic in the table's rule, such as topic: "{pipeline}.{table}", or set skip: true` + "\n" +
+		"if the topic's readers keep its writers apart, set shared: true in the rule\n" +
+		"if this installation replaces the other writer: " + step.Command(api.Adopt{}.CommandLine()))
 }
 
 func describeWriter(w scan.Writer) string {

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
@@ -95,11 +96,10 @@ func (c *storeCoordinator) resetOffsetsAndStartBackfill(ctx context.Context, gen
 	view := m.Backfills.View()
 	if tenants := gen.Definition.Tenants; tenants != nil {
 		if len(view.CapturedTenants(tenants, table)) == 0 {
-			return &kafkasync.Fault{
+			return new(kafkasync.Fault{
 				Class: kafkasync.Wait,
 				What:  fmt.Sprintf("pipeline %s does not publish %s of any tenant", m.Name, table),
-				Fix:   "kafkasync check",
-			}
+			}).WithFix(step.Command("kafkasync check"))
 		}
 	} else if !slices.Contains(cluster.TableNames(view.Covered), table) {
 		what := fmt.Sprintf("pipeline %s does not publish %s", m.Name, table)

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -68,7 +69,7 @@ func (c *storeCoordinator) pollBackfill(
 	}
 
 	what := fmt.Sprintf("backfill %d, which loads the store's rows, is in the %s state", b.ID, b.State)
-	return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
+	return nil, new(kafkasync.Fault{Class: kafkasync.Wait, What: what}).WithFix(step.Command(fix))
 }
 
 // resendIfTooManyRejections resends all rows if the target has rejected more documents than the

@@ -20,6 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
@@ -203,12 +204,11 @@ func (w *Watcher) updateConfigWarnings() {
 	case w.refused != nil:
 		pending = append(pending, invalidConfigFault(w.refused))
 	case w.storesChanged(loaded):
-		pending = append(pending, kafkasync.Fault{
+		pending = append(pending, *new(kafkasync.Fault{
 			What: "the stores: section of the config file, or a file that a store refers to, has changed; " +
 				"the stores still run with the previous config",
-			Fix: "kafkasync reload # under systemd: systemctl reload kafkasync; a separate 'kafkasync stores' process needs SIGHUP, " +
-				"or on Kubernetes: kubectl rollout restart deployment/kafkasync-stores",
-		})
+		}).WithFix(step.Command("kafkasync reload # under systemd: systemctl reload kafkasync; a separate 'kafkasync stores' process needs SIGHUP, " +
+			"or on Kubernetes: kubectl rollout restart deployment/kafkasync-stores")))
 	}
 
 	if keys := changedKeys(&w.running, loaded); len(keys) > 0 {
@@ -231,10 +231,9 @@ func firstProblem(err error) string {
 }
 
 func invalidConfigFault(err error) kafkasync.Fault {
-	return kafkasync.Fault{
+	return *new(kafkasync.Fault{
 		What: "the config file has changed and cannot be applied: " + firstProblem(err),
-		Fix:  "kafkasync check # lists the problems; fix them, then run 'kafkasync reload'",
-	}
+	}).WithFix(step.Command("kafkasync check # lists the problems; fix them, then run 'kafkasync reload'"))
 }
 
 func (w *Watcher) storesChanged(loaded *config.Config) bool {

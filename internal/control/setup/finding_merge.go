@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -85,12 +86,12 @@ func mergeFixes(merged []Finding, groups [][]Finding, pipeline string, abridged 
 
 	for i, fix := range faults.MergeFixes(causes, "which 'kafkasync check --all' lists") {
 		if merged[i].Pipeline == pipeline {
-			merged[i].Fix = fix
+			merged[i].Fix, merged[i].Steps = fix.Fields()
 		}
 	}
 }
 
-func fixOf(f Finding) faults.Fix { return faults.Fix{Text: f.Fix, ToPublish: f.FixToPublish} }
+func fixOf(f Finding) step.List { return f.FixSteps() }
 
 func subjectsOf(group []Finding) []string {
 	return slicesx.Map(group, func(f Finding) string { return f.Subject })

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // catalog holds the tables of a database.
@@ -120,7 +121,8 @@ func (c *catalog) markUnpublishable(findings []kafkasync.Finding, router *route.
 		if f.Kind == faultkind.NoKey {
 			f.What = f.Subject + " has no primary key"
 		}
-		f.Fix = cmp.Or(f.FixToPublish, f.Fix)
+		toPublish, _ := faults.WithoutSkipping(f.FixSteps())
+		f.Fix, f.Steps = toPublish.Fields()
 		c.unpublishable[f.Subject] = f
 	}
 

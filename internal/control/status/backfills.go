@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -69,7 +70,7 @@ func (c *Collector) addGaps(status *api.Status, p raftstate.Pipeline, all []back
 			one, known = paused[g.Table]
 		}
 		if known {
-			shown.Fix = cmp.Or(remedyForBackfillState(p.Name, one), shown.Fix)
+			shown.Fix, shown.Steps = cmp.Or(remedyForBackfillState(p.Name, one), step.Of(shown.Fix, shown.Steps)).Fields()
 			shown.Closing = one.State == backfill.Running && one.Error == ""
 			shown.Fault = one.Fault
 		}
@@ -82,11 +83,11 @@ func (c *Collector) addGaps(status *api.Status, p raftstate.Pipeline, all []back
 		case g.Routine() && waitsForTurn && !w.IsNext:
 			showWait(&shown, w)
 		case cooldown > 0:
-			shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
+			shown.Fix, shown.Steps = step.Prose(fmt.Sprintf("wait: a backfill will resend the table in %s; "+
 				"the start is delayed because the previous backfill has just ended",
-				human.Seconds(cooldown.Seconds()))
+				human.Seconds(cooldown.Seconds()))).Fields()
 		case awaitsLog && !known && g.To != "":
-			shown.Fix = "wait: a backfill will resend the table once the pipeline has published the older changes"
+			shown.Fix, shown.Steps = step.Prose("wait: a backfill will resend the table once the pipeline has published the older changes").Fields()
 		}
 		status.Gaps = append(status.Gaps, shown)
 	}
@@ -148,57 +149,58 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 // GapStatusOf converts a gap (missed changes) to its API form. The suggested fix assumes
 // that no backfill has started for the gap yet.
 func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api.Gap {
-	fix, closing := "wait: a backfill will resend the table", true
+	fix, closing := step.Prose("wait: a backfill will resend the table"), true
 	switch {
 	case g.To == "":
 		fix = "wait until the table is captured again, and a backfill resends it; if it is not fully published, fix that first"
 		if mode == backfill.Off {
-			fix = "once the pipeline captures the table's changes again: " + source.BackfillCommand(pipeline, g.Table)
+			fix = "once the pipeline captures the table's changes again: " + step.Command(source.BackfillCommand(pipeline, g.Table))
 			closing = false
 		}
 	case !mode.ShouldStartBackfillFor(g):
-		fix = source.BackfillCommand(pipeline, g.Table)
+		fix = step.Command(source.BackfillCommand(pipeline, g.Table))
 		closing = false
 	}
 
-	return api.Gap{
+	shown := api.Gap{
 		Pipeline: pipeline,
 		Table:    g.Table,
 		From:     string(g.From),
 		To:       string(g.To),
 		Cause:    g.Cause,
 		Kind:     g.Kind,
-		Fix:      fix,
 		Closing:  closing,
 	}
+	shown.Fix, shown.Steps = fix.Fields()
+	return shown
 }
 
 // remedyForBackfillState returns the advice to show for the gaps that a backfill is meant to
 // repair. The advice depends on the backfill's state, and is "" if there is none.
-func remedyForBackfillState(pipeline string, one *backfill.Backfill) string {
+func remedyForBackfillState(pipeline string, one *backfill.Backfill) step.List {
 	switch {
 	case one.State == backfill.Canceled && one.Withheld:
-		return "if the missing rows were deleted on purpose, purge them from stores and consumers: " + source.BackfillCommand(pipeline, one.Table)
+		return "if the missing rows were deleted on purpose, purge them from stores and consumers: " + step.Command(source.BackfillCommand(pipeline, one.Table))
 	case one.State == backfill.Canceled: // after a cancel, no backfill starts automatically
-		return source.BackfillCommand(pipeline, one.Table)
+		return step.Command(source.BackfillCommand(pipeline, one.Table))
 	case one.Error != "":
-		return one.Error
+		return step.Prose(one.Error)
 	case one.State == backfill.Running && one.Recent.IsUnfinished():
-		return fmt.Sprintf("wait: backfill %d is sending the recently changed rows (%d so far), and will then resend the table",
-			one.ID, one.Recent.Rows)
+		return step.Prose(fmt.Sprintf("wait: backfill %d is sending the recently changed rows (%d so far), and will then resend the table",
+			one.ID, one.Recent.Rows))
 	case one.State == backfill.Running && !one.Sent.IsZero() && !slices.ContainsFunc(one.Gaps, source.Gap.Guarded):
-		return fmt.Sprintf("wait: backfill %d has resent %d rows, and will purge stale rows once the pipeline has published the older changes",
-			one.ID, one.Rows)
+		return step.Prose(fmt.Sprintf("wait: backfill %d has resent %d rows, and will purge stale rows once the pipeline has published the older changes",
+			one.ID, one.Rows))
 	case one.State == backfill.Running && !one.Sent.IsZero():
-		return fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or may still be loading, "+
-			"so the purge of stale rows is postponed for up to an hour", one.ID, one.Rows)
+		return step.Prose(fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or may still be loading, "+
+			"so the purge of stale rows is postponed for up to an hour", one.ID, one.Rows))
 	case one.State == backfill.Running && one.Total > 0:
-		return fmt.Sprintf("wait: backfill %d is resending the table (%d of about %d rows so far)",
-			one.ID, one.Rows, max(one.Total, one.Rows))
+		return step.Prose(fmt.Sprintf("wait: backfill %d is resending the table (%d of about %d rows so far)",
+			one.ID, one.Rows, max(one.Total, one.Rows)))
 	case one.State == backfill.Running:
-		return fmt.Sprintf("wait: backfill %d is resending the table (%d rows so far)", one.ID, one.Rows)
+		return step.Prose(fmt.Sprintf("wait: backfill %d is resending the table (%d rows so far)", one.ID, one.Rows))
 	case one.State == backfill.Paused:
-		return fmt.Sprintf("kafkasync backfill resume %d", one.ID)
+		return step.Command(fmt.Sprintf("kafkasync backfill resume %d", one.ID))
 	}
 	return ""
 }

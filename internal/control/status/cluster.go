@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -293,35 +294,33 @@ func clusterCommitIndex(state raftstate.Status, replies map[string]cluster.Reply
 
 // unresponsiveFault returns the error for a node that does not respond.
 func unresponsiveFault(m raftstate.Member, err error) *kafkasync.Fault {
-	start := "kafkasync run --node " + m.ID
-	fault := &kafkasync.Fault{
+	start := step.Command("kafkasync run --node " + m.ID)
+	fault := new(kafkasync.Fault{
 		Kind: faultkind.NodeSilent,
 		What: "it does not respond",
 		Err:  err,
-		Fix:  fmt.Sprintf("start the node: %s; if the node is running, check why it is unreachable at %s", start, m.Address),
-	}
+	}).WithFix("start the node: " + start + "; if the node is running, check why it is unreachable at " + step.Prose(m.Address))
 
 	switch {
 	case errors.Is(err, context.DeadlineExceeded): // replace the unhelpful error text
 		fault.Err = fmt.Errorf("timed out after %s", cluster.StatusPollTimeout)
-		fault.Fix = fmt.Sprintf("check whether the node's machine is down, the process hangs, or the network drops traffic to %s; "+
-			"a restart is safe: %s", m.Address, start)
+		fault.WithFix("check whether the node's machine is down, the process hangs, or the network drops traffic to " +
+			step.Prose(m.Address) + "; a restart is safe: " + start)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		fault.Err = fmt.Errorf("nothing is listening at %s", m.Address)
 	case errors.Is(err, raftstate.ErrHungUp):
-		fault.Fix = "upgrade the node if it runs an older release; otherwise check its cluster.tls, or start it: " + start
+		fault.WithFix("upgrade the node if it runs an older release; otherwise check its cluster.tls, or start it: " + start)
 	case errors.As(err, new(*raftstate.OtherNodeError)):
-		fault.Fix = fmt.Sprintf("start the node: %s; if the node is running, correct its address in cluster.nodes or in DNS", start)
+		fault.WithFix("start the node: " + start + "; if the node is running, correct its address in cluster.nodes or in DNS")
 	}
 	return fault
 }
 
 func notJoinedFault(id string) *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Kind: faultkind.NodeNotJoined,
 		What: "it was added to the cluster, but has not joined yet",
-		Fix:  "start the node: kafkasync run --node " + id,
-	}
+	}).WithFix("start the node: " + step.Command("kafkasync run --node "+id))
 }
 
 // checkConfiguredNodesAreMembers returns an error if the cluster has fewer members than this node's
@@ -339,10 +338,9 @@ func (c *Collector) checkConfiguredNodesAreMembers(members []raftstate.Member) e
 		}
 	}
 
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Kind: faultkind.ConfigHasMoreNodes,
 		What: fmt.Sprintf("the node's config file lists %d nodes, but the cluster has %d: the cluster does not include %s",
 			len(c.ListedPeers), len(members), human.ListUpTo(ids, len(ids))),
-		Fix: strings.Join(commands, " && ") + "; or remove the unwanted nodes from cluster.nodes, and restart this node",
-	}
+	}).WithFix(step.Command(strings.Join(commands, " && ")) + "; or remove the unwanted nodes from cluster.nodes, and restart this node")
 }

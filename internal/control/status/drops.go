@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/drop"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -53,12 +54,12 @@ func addDrops(shown *api.Pipeline, awaiting []source.Coverage, now time.Time) {
 		case now.Before(due):
 			shown.Notes = append(slices.Clip(shown.Notes), subject+" get a truncate only with your approval, because "+why)
 		default:
-			shown.Warnings = append(slices.Clip(shown.Warnings), kafkasync.Fault{
+			shown.Warnings = append(slices.Clip(shown.Warnings), *new(kafkasync.Fault{
 				What: subject + " have got no truncate, because " + why,
 				Risk: "the consumers keep rows that the database no longer has",
-				Fix: fmt.Sprintf("if the drop was an accident, restore the rows\nto remove them from the consumers%s: %s\nto keep them there: %s",
-					remedy, approve.CommandLine(), decline.CommandLine()),
-			})
+			}).WithFix("if the drop was an accident, restore the rows\n" +
+				"to remove them from the consumers" + step.Prose(remedy) + ": " + step.Command(approve.CommandLine()) + "\n" +
+				"to keep them there: " + step.Command(decline.CommandLine())))
 		}
 	}
 }

@@ -55,7 +55,7 @@ func showWait(shown *api.Gap, w backfill.Wait) {
 	if !w.Unread && time.Until(w.NotBefore) > 0 {
 		shown.Turn.NotBefore = new(w.NotBefore.UTC().Truncate(time.Second))
 	}
-	shown.Fix = shown.Turn.Remedy(source.BackfillCommand(shown.Pipeline, shown.Table))
+	shown.Fix, shown.Steps = shown.Turn.Remedy(source.BackfillCommand(shown.Pipeline, shown.Table)).Fields()
 }
 
 // countOpenGaps counts the gaps that should raise an alert if they last. The repair of a routine

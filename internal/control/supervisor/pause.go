@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -50,11 +51,10 @@ func (s *Supervisor) monitorWALUntilResumed(ctx context.Context, lease pipeline.
 func ResumeCommand(name string) string { return "kafkasync pipeline resume " + name }
 
 func pausedFault(name string, since time.Time, risk string) *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		Kind:  faultkind.Paused,
 		What:  "paused by an operator since " + since.Format("2006-01-02 15:04:05 MST"),
 		Risk:  risk,
-		Fix:   ResumeCommand(name),
-	}
+	}).WithFix(step.Command(ResumeCommand(name)))
 }

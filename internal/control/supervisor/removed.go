@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -18,13 +19,12 @@ import (
 // PipelineNotInConfigFault is the error of a pipeline that was removed from the config file without
 // being dropped.
 func PipelineNotInConfigFault(name string) *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop,
 		Kind:  faultkind.Removed,
 		What:  fmt.Sprintf("pipeline %s is no longer in the config file, so no node runs it", name),
 		Risk:  "on Postgres, the pipeline's replication slot retains WAL, which can fill the database's disk",
-		Fix:   fmt.Sprintf("kafkasync pipeline drop %s --yes; or add the pipeline back to the config file", name),
-	}
+	}).WithFix(step.Command("kafkasync pipeline drop "+name+" --yes") + "; or add the pipeline back to the config file")
 }
 
 // leaseAfterRename returns a lease that records gaps (missed changes) if a new pipeline replaces

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -170,8 +171,8 @@ func withResumeHint(name string, err error) error {
 	}
 
 	fault.Kind = faultkind.AwaitsResume
-	fault.Fix += "\nafterwards, restart the nodes if you changed the config file\n" +
-		"otherwise, if the pipeline stays stopped: " + ResumeCommand(name)
+	fault.WithFix(fault.FixSteps() + "\nafterwards, restart the nodes if you changed the config file\n" +
+		"otherwise, if the pipeline stays stopped: " + step.Command(ResumeCommand(name)))
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 

@@ -146,15 +146,12 @@ func (h *handlers) serveBackfills(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h *handlers) writeJSON(w http.ResponseWriter, code int, v any) {
-	var body bytes.Buffer
-	enc := json.NewEncoder(&body)
-	enc.SetEscapeHTML(false) // read by people and jq, not inside HTML
-	enc.SetIndent("", "  ")
-	if err := enc.Encode(v); err != nil {
+	body, err := encodeResponse(v)
+	if err != nil {
 		h.writeInternalError(w, "encoding the response", err)
 		return
 	}
-	h.write(w, code, "application/json", body.Bytes())
+	h.write(w, code, "application/json", body)
 }
 
 func (h *handlers) writeCompactJSON(w http.ResponseWriter, v any) {

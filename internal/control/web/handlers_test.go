@@ -159,7 +159,13 @@ func TestStatusJSON_MatchesGoldenFiles(t *testing.T) {
 func TestConditionsJSON_MatchesGoldenFile(t *testing.T) {
 	status := diagnosistest.StatusAt(statusWithRemoved(), time.Date(2026, 11, 21, 10, 31, 0, 0, time.UTC))
 
-	text, err := json.MarshalIndent(status.Conditions, "", "  ")
+	url := startServer(t, web.Config{Token: "s3cret"}, &reporter{status: *status}, prometheus.NewRegistry())
+
+	var response struct{ Conditions json.RawMessage }
+	if err := json.Unmarshal([]byte(request(t, http.MethodGet, url+"/api/status", "Bearer s3cret").body), &response); err != nil {
+		t.Fatal(err)
+	}
+	text, err := json.MarshalIndent(response.Conditions, "", "  ")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -41,7 +41,7 @@ func newPage() (*page, error) {
 		"grouped": human.WithCommas[int64],
 		"count":   human.Pluralize,
 		"joined":  human.ListUpTo,
-		"steps":   splitIntoSteps,
+		"blocks":  blocksOf,
 		"rate":    human.FormatRate,
 	}).Parse(pageHTML)
 	if err != nil {

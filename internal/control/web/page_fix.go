@@ -1,94 +1,34 @@
 package web
 
 import (
-	"regexp"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
-// step is one part of an error's suggested fix on the status page: a line of prose, or a code block
-// to paste.
-type step struct {
-	Paste string // commands, SQL statements or config lines; "" for prose
-	Prose []span
-}
-
-// span is a run of plain text or inline code within a sentence.
-type span struct {
+// block is a part of a fix on the status page: a line of prose, or code to paste.
+type block struct {
 	Text   string
-	Quoted bool // shown as inline code
+	IsCode bool
 }
 
-// commandNames are the first words of kafkasync's commands. They tell a command from a sentence
-// whose subject is kafkasync.
-const commandNames = "acknowledge|adopt|backfill|check|consume|consumer|demo|dlq|events|gap|init|member|" +
-	"pipeline|position|recover|reload|run|status|store|stores|table|version"
-
-// A fix is plain text for a terminal and for the API, with a line for each step. These patterns
-// highlight its code by the syntax of SQL and of the shell, and know no English word. Those that
-// cut the text search its quote.Mask.
-var (
-	// SQL runs from its keyword to the end of the line, where it has a semicolon or a comment.
-	sqlStatement = regexp.MustCompile(`(?:^|[:,;] )((?:BEGIN;|ALTER|ANALYZE|CALL|CREATE|DROP|FLUSH|GRANT|REVOKE|SELECT|SET) (?:.*?; *-- .*|.*;))$`)
-	// A command starts a line, or follows a colon. It ends with the line or its comment, or before
-	// punctuation that no command has outside quotes.
-	shellCommand = regexp.MustCompile(`(?:^|: )((?:kafkasync (?:` + commandNames + `)|kafka-[a-z-]+\.sh)(?: [^ ]+?)*?(?: # .*)?)($|[;,.] | \()`)
-
-	quotedCommand = regexp.MustCompile("['`](kafkasync [^'`]*)['`]")
-)
-
-// splitIntoSteps splits a fix into lines of prose, and the code that an operator can paste.
-func splitIntoSteps(fix string) (all []step) {
-	paste := func(text string) {
-		if last := len(all) - 1; last >= 0 && all[last].Paste != "" {
-			all[last].Paste += "\n" + text
-		} else {
-			all = append(all, step{Paste: text})
-		}
-	}
-	say := func(text string) {
-		if text = strings.TrimSpace(text); text != "" {
-			all = append(all, step{Prose: splitAtCommands(text)})
-		}
-	}
-
-	for _, line := range quote.Lines(fix) {
-		// The line is YAML, whose indentation matters, or an SQL comment.
-		if strings.HasPrefix(line, " ") || strings.HasPrefix(line, "-") {
-			paste(line)
-			continue
-		}
-
-		statement := ""
-		if at := sqlStatement.FindStringSubmatchIndex(quote.Mask(line)); at != nil {
-			line, statement = line[:at[2]], line[at[2]:]
-		}
-
-		for {
-			at := shellCommand.FindStringSubmatchIndex(quote.Mask(line))
-			if at == nil {
-				break
+// blocksOf lays out a fix. Code that no words separate is one block, so that one paste is enough.
+func blocksOf(fix string, steps step.List) (all []block) {
+	for _, s := range step.Of(fix, steps).All() {
+		last := len(all) - 1
+		switch {
+		case s.Kind == step.KindProse, s.Kind == step.KindInstead:
+			// On the page, code ends with its block, and needs no punctuation after it.
+			for line := range strings.Lines(strings.TrimLeft(s.Text, ";,.")) {
+				if line = strings.TrimSpace(line); line != "" {
+					all = append(all, block{Text: line})
+				}
 			}
-			say(line[:at[2]])
-			paste(line[at[2]:at[3]])
-			line = strings.TrimLeft(line[at[3]:], ";,. ")
-		}
-		say(line)
-
-		if statement != "" {
-			paste(statement)
+		case last >= 0 && all[last].IsCode:
+			all[last].Text += "\n" + s.Text
+		default:
+			all = append(all, block{Text: s.Text, IsCode: true})
 		}
 	}
 	return all
-}
-
-// splitAtCommands splits a sentence at the commands that it quotes.
-func splitAtCommands(sentence string) (all []span) {
-	from := 0
-	for _, at := range quotedCommand.FindAllStringSubmatchIndex(sentence, -1) {
-		all = append(all, span{Text: sentence[from:at[0]]}, span{Text: sentence[at[2]:at[3]], Quoted: true})
-		from = at[1]
-	}
-	return append(all, span{Text: sentence[from:]})
 }

@@ -4,93 +4,78 @@ import (
 	"encoding/json"
 	"html"
 	"net/http"
-	"os"
+	"reflect"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis/diagnosistest"
 	"github.com/kafkasync/kafkasync/internal/control/web"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
 const touchLines = "- match: public.brands\n  publish: false\n  touches:\n" +
 	"    - {table: public.products, where: \"brand_id = $id\", changed: [name]}"
 
+// shownFix returns the fix of a pipeline's fault on the page of a node that has the status from the
+// leader. | ends a line of prose, and «» enclose a block to paste.
+func shownFix(t *testing.T, fault *kafkasync.Fault) string {
+	t.Helper()
+
+	sent := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: api.LastErrorOf(fault)}}}
+	var s api.Status
+	if text, err := json.Marshal(diagnosistest.StatusAt(sent, time.Now())); err != nil || json.Unmarshal(text, &s) != nil {
+		t.Fatalf("got %s and %v, want a status", text, err)
+	}
+
+	marks := strings.NewReplacer("<pre><code>", "«", "</code></pre>", "»", "<p>", "", "</p>", "|")
+	return html.UnescapeString(marks.Replace(between(t, pageAt(t, "/", &reporter{status: s}).body, "<b>To fix</b><div>", "</div>")))
+}
+
 func TestPage_SeparatesCodeFromProseInSuggestedRemedies(t *testing.T) {
-	// In the expected text, | ends a line of prose, «» enclose a block to paste, and ‹› an inline
-	// command.
-	marks := strings.NewReplacer("<pre><code>", "«", "</code></pre>", "»",
-		"<code>", "‹", "</code>", "›", "<p>", "", "</p>", "|")
+	for fix, want := range map[step.List]string{
+		"start Kafka\nor correct kafka.brokers": "start Kafka|or correct kafka.brokers|",
+		"kafkasync check":                       "kafkasync check|",
+		"correct the rule for a: DROP TABLE b;": "correct the rule for a: DROP TABLE b;|",
 
-	for _, tt := range []struct{ fix, want string }{
-		{"start Kafka, or correct kafka.brokers", "start Kafka, or correct kafka.brokers|"},
-		{"kafkasync recover shop --new-slot", "«kafkasync recover shop --new-slot»"},
-		{"kafkasync check # says the cause", "«kafkasync check # says the cause»"},
-		{"kafkasync gap close shop 'a.b; or: c (d) # the e'", "«kafkasync gap close shop 'a.b; or: c (d) # the e'»"},
-		{"ALTER TABLE `a\nDROP TABLE b;\nc` FORCE;", "«ALTER TABLE `a\nDROP TABLE b;\nc` FORCE;»"},
-		{"correct the rule for 'a: DROP TABLE b; -- c'", "correct the rule for 'a: DROP TABLE b; -- c'|"},
-		{"wait: kafkasync retries automatically", "wait: kafkasync retries automatically|"},
-		{"kafkasync checks again", "kafkasync checks again|"},
-		{"kafkasync reload # a, b; or (c)", "«kafkasync reload # a, b; or (c)»"},
-		{"kafkasync store drop a; sonst: kafkasync reload", "«kafkasync store drop a»sonst:|«kafkasync reload»"},
-		{"BEGIN; GRANT a; COMMIT; -- b", "«BEGIN; GRANT a; COMMIT; -- b»"},
-		{"put it back; or: kafkasync store drop a", "put it back; or:|«kafkasync store drop a»"},
-		{
-			"start it: kafkasync run --node b; if it runs, see why",
-			"start it:|«kafkasync run --node b»if it runs, see why|",
-		},
-		{"end it: kafkasync table forget a b (or skip it)", "end it:|«kafkasync table forget a b»(or skip it)|"},
-		{"start one with 'kafkasync stores' now", "start one with ‹kafkasync stores› now|"},
-		{
-			"kafka-acls.sh --bootstrap-server a:1,b:2 --add --allow-principal 'User:x'",
-			"«kafka-acls.sh --bootstrap-server a:1,b:2 --add --allow-principal 'User:x'»",
-		},
-		{
-			"GRANT a;\nGRANT b; -- as a superuser; or ask\n-- and 2 more",
-			"«GRANT a;\nGRANT b; -- as a superuser; or ask\n-- and 2 more»",
-		},
-		{
-			"set the password; or run: ALTER ROLE cdc PASSWORD '...';",
-			"set the password; or run:|«ALTER ROLE cdc PASSWORD '...';»",
-		},
-		{
-			"add to the tables of the pipeline:\n" + touchLines,
-			"add to the tables of the pipeline:|«" + touchLines + "»",
-		},
-		{"add to its rule:\n  touches:\n    - {table: a}", "add to its rule:|«  touches:\n    - {table: a}»"},
+		step.Command("any tool 'a; or: b' # c"):             "«any tool 'a; or: b' # c»",
+		step.SQL("ALTER TABLE `a\nb` FORCE;"):               "«ALTER TABLE `a\nb` FORCE;»",
+		step.SQL("GRANT a;") + "\n" + step.SQL("-- 2 more"): "«GRANT a;\n-- 2 more»",
+
+		"start it: " + step.Command("a") + "; if it runs, see why":           "start it:|«a»if it runs, see why|",
+		"add:\n" + step.Config(touchLines) + step.Instead("\nor: ") + "that": "add:|«" + touchLines + "»or:|that|",
 	} {
-		s := api.Status{
-			Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError("it is odd", tt.fix)}},
-		}
-
-		shown := between(t, pageAt(t, "/", &reporter{status: s}).body, "<b>To fix</b><div>", "</div>")
-		if got := html.UnescapeString(marks.Replace(shown)); got != tt.want {
-			t.Errorf("got %q, want %q", got, tt.want)
+		if got := shownFix(t, new(kafkasync.Fault{What: "it is odd"}).WithFix(fix)); got != want {
+			t.Errorf("got %q, want %q", got, want)
 		}
 	}
 }
 
-func TestPage_HighlightsEveryCommand(t *testing.T) {
-	reference, err := os.ReadFile("../../../docs/reference/commands.md")
-	commands := regexp.MustCompile(`(?m)^## ([a-z ]+)$`).FindAllStringSubmatch(string(reference), -1)
-	if len(commands) == 0 {
-		t.Fatalf("got no commands and %v, want those of the reference", err)
-	}
+func TestPage_ShowsNoStepsOfAnEarlierFix(t *testing.T) {
+	for _, fix := range []string{"wait", "kafkasync adopt --yes"} {
+		fault := new(kafkasync.Fault{What: "it is odd"}).WithFix(step.Command("kafkasync adopt"))
+		fault.Fix = fix
 
-	var fix []string
-	for _, heading := range commands {
-		fix = append(fix, "kafkasync "+heading[1])
+		if got := shownFix(t, fault); got != fix+"|" {
+			t.Errorf("got %q, want %q as prose", got, fix)
+		}
 	}
-	all := strings.Join(fix, "\n")
-	s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError("it is odd", all)}}}
+}
 
-	got := between(t, pageAt(t, "/", &reporter{status: s}).body, "<b>To fix</b><div>", "</div>")
-	if want := "<pre><code>" + all + "</code></pre>"; got != want {
-		t.Errorf("got %s, want %s", got, want)
+func TestStatusJSON_HasNoSteps(t *testing.T) {
+	var s api.Status
+	fill(reflect.ValueOf(&s).Elem(), "")
+	url := startServer(t, web.Config{Token: "s3cret"}, &reporter{status: s}, prometheus.NewRegistry())
+
+	if got := request(t, http.MethodGet, url+"/api/status", "Bearer s3cret").body; !strings.Contains(got, `"fix"`) || strings.Contains(got, `"steps"`) {
+		t.Errorf("got %s, want fixes without steps", got)
 	}
 }
 

@@ -176,7 +176,8 @@ func tableRows(s *api.Status) []tableRow {
 
 	for _, g := range s.Gaps {
 		from, to := cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "now")
-		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.SuggestedRemedy()}
+		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause}
+		note.Fix, note.Steps = g.SuggestedRemedy().Fields()
 		if g.IsInitialSnapshot() {
 			note.What = "the initial backfill of the existing rows is not complete yet"
 		}

@@ -184,7 +184,9 @@ func TestRequestWithToken_GetsEveryText(t *testing.T) {
 	}
 	var want []string
 	for _, match := range marker.FindAllStringSubmatch(string(text), -1) {
-		want = append(want, match[1])
+		if !strings.HasSuffix(match[1], ".Steps") { // they only repeat Fix
+			want = append(want, match[1])
+		}
 	}
 
 	// A request without a token must not have changed what the node holds.

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/lib/format"
-	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
@@ -195,7 +195,7 @@ func (r *storeRunner) conditionsOf(one *Store) func() condition.Set {
 func (s *Store) reportSetupError(ctx context.Context, node *client.Client, process string, why error) {
 	failed := condition.Of("", why)
 	const reload = "run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process"
-	failed[0].Fix = human.Join("; then ", failed[0].Fix, reload)
+	failed[0].SetFix(step.Join("; then ", failed[0].FixSteps(), reload))
 
 	report := record.Report{Process: process, Definition: record.Definition{Pipeline: s.Pipeline}, Conditions: failed}
 	for wait.For(ctx, record.ReportEvery) {

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -41,12 +42,14 @@ func (s *Store) DiagnoseSecretColumns(ctx context.Context) ([]kafkasync.Finding,
 	}
 
 	const maxListed = 8
-	return []kafkasync.Finding{finding.Warning(finding.SecretColumns,
+	f := finding.Warning(finding.SecretColumns,
 		"without a query, the documents have columns that look like credentials: "+human.AbridgedList(secrets, maxListed),
-		"whoever reads the target would get these passwords, hashes or tokens",
-		"add this line to the store, which selects the other columns, and add any that is no secret:\n"+
-			"  query: "+quote.ConfigValue(s.selectSQL(others))+"\n"+
-			"then run: kafkasync reload")}, nil
+		"whoever reads the target would get these passwords, hashes or tokens", "")
+	fix := "add this line to the store, which selects the other columns, and add any that is no secret:\n" +
+		step.Config("  query: "+quote.ConfigValue(s.selectSQL(others))) + "\n" +
+		"then run: " + step.Command("kafkasync reload")
+	f.Fix, f.Steps = fix.Fields()
+	return []kafkasync.Finding{f}, nil
 }
 
 // selectSQL returns a query for some columns of the store's table.

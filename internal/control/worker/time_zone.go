@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
 // diagnoseTimeZone warns if the query may mean something else to the application, whose sessions
@@ -31,10 +32,12 @@ func (s *Store) diagnoseTimeZone(ctx context.Context, use string) ([]kafkasync.F
 		example = "publish_at <= CONVERT_TZ(UTC_TIMESTAMP(), '+00:00', 'Europe/Berlin')"
 	}
 
-	return []kafkasync.Finding{finding.Warning(finding.TimeZone,
+	f := finding.Warning(finding.TimeZone,
 		"the query runs in UTC, but the database's time zone is "+zone+", and "+use,
-		"if the application works in the database's time zone, documents have other times or dates, or appear hours early or late",
-		"if the application works in UTC, as Rails and Django do, add time_zone: UTC to the store, which starts no reindex\n"+
-			"otherwise name the time zone in the query, as in "+example+"\n"+
-			"then run: kafkasync reload")}, nil
+		"if the application works in the database's time zone, documents have other times or dates, or appear hours early or late", "")
+	fix := step.Prose("if the application works in UTC, as Rails and Django do, add time_zone: UTC to the store, which starts no reindex\n"+
+		"otherwise name the time zone in the query, as in "+example+"\n"+
+		"then run: ") + step.Command("kafkasync reload")
+	f.Fix, f.Steps = fix.Fields()
+	return []kafkasync.Finding{f}, nil
 }

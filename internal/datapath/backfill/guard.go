@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -94,14 +95,13 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill, count source.RowCount)
 	case mayResolve && isRecreated && w.mayHaveRecentInserts(b):
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case hasLostMost(b.Rows, count.Rows):
-		return &kafkasync.Fault{
+		return new(kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("%s has shrunk from %s to %s rows; as a precaution, "+
 				"the missing rows are not yet purged from stores and consumers",
 				b.Table, human.WithCommas(count.Rows), human.WithCommas(b.Rows)),
-			Fix: "if the rows were deleted on purpose: " + source.BackfillCommand(w.Pipeline, b.Table) +
-				"; if not, restore the rows",
-		}
+		}).WithFix("if the rows were deleted on purpose: " + step.Command(source.BackfillCommand(w.Pipeline, b.Table)) +
+			"; if not, restore the rows")
 	case mayResolve && b.Rows == 0 && !count.Measured && !hasGapOfKind(b.Gaps, source.GapInitial):
 		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
 	}

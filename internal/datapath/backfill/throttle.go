@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
@@ -192,7 +193,7 @@ func (w *worker) handlePageTimeout(ctx context.Context, b *activeBackfill, err e
 		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
 	case w.isCausedByWhereClause(ctx, &b.Backfill, err):
 		w.unindexed[b.Table] = time.Now().Add(slowQuerySuspension)
-		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
+		w.fallBackToWholeTableBackfill(ctx, b, errSlow, step.Prose(missingIndexAdvice(b.Table)))
 	default:
 		fix := "check the load on the database server"
 		if b.Where != "" {

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -130,13 +131,12 @@ func (w *worker) isCausedByWhereClause(ctx context.Context, bf *Backfill, err er
 // Retrying would not help, because correcting the config file does not change the WHERE condition
 // stored in Raft. Simply dropping the backfill would lose updates, because it may combine the
 // conditions of many changes with OR, and only one of them may be invalid.
-func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBackfill, why error, fix string) {
-	fault := &kafkasync.Fault{
+func (w *worker) fallBackToWholeTableBackfill(ctx context.Context, b *activeBackfill, why error, fix step.List) {
+	fault := new(kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
 			"because the query for the related rows (touches setting, WHERE %s) failed", human.Abbreviate(b.Where, 100)),
 		Err: why,
-		Fix: fix,
-	}
+	}).WithFix(fix)
 
 	err := queueWholeTableBackfills(ctx, w.Repository, w.Router, route.TouchQuery{Table: b.Table, Through: b.Through})
 	if err == nil {

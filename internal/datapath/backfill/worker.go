@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
@@ -55,7 +56,7 @@ func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 		return
 	}
 	if w.touchQueryRecentlyTimedOut(&b.Backfill) {
-		w.fallBackToWholeTableBackfill(ctx, b, errSlow, missingIndexAdvice(b.Table))
+		w.fallBackToWholeTableBackfill(ctx, b, errSlow, step.Prose(missingIndexAdvice(b.Table)))
 		return
 	}
 
@@ -76,12 +77,12 @@ func (w *worker) runOneTurn(ctx context.Context, b *activeBackfill) {
 	case fault != nil:
 		if w.isCausedByWhereClause(ctx, &b.Backfill, err) {
 			why := fault.Err
-			fix := "correct the where condition under touches in the config file; " +
-				"the condition must be valid SQL for every value that replaces a $column placeholder"
+			fix := step.Prose("correct the where condition under touches in the config file; " +
+				"the condition must be valid SQL for every value that replaces a $column placeholder")
 			if fault.Class == kafkasync.Wait {
 				// The condition is valid, but reads a table for which the role lacks a privilege.
 				why = errors.New(fault.Summary())
-				fix = fault.Fix
+				fix = fault.FixSteps()
 			}
 			w.fallBackToWholeTableBackfill(ctx, b, why, fix)
 			return

@@ -90,6 +90,7 @@ func Watch(ctx context.Context, probe func(context.Context) (Server, error), war
 			warn(&kafkasync.Fault{
 				Class: kafkasync.Wait,
 				Fix:   cause.Fix,
+				Steps: cause.Steps,
 				What:  "new connections fail, so the database's address may have moved to another server: " + doing + cause.Summary(),
 			})
 		case split > 0:

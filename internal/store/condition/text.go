@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
 // Text describes some trouble. Only RowData may quote a row, such as its id or a value. Nobody
@@ -21,6 +22,8 @@ type Text struct {
 	RowData string `json:"row_data,omitempty"`
 	Risk    string `json:"risk"`
 	Fix     string `json:"fix"`
+	// Steps tells the code in Fix from its prose. SetFix sets both, and FixSteps reads them.
+	Steps step.List `json:"steps,omitempty"`
 
 	// Step is set if What is no sentence, but the step that has failed: "writing to Redis".
 	Step bool `json:"step,omitempty"`
@@ -33,7 +36,7 @@ type Text struct {
 // TextOf converts a flattened fault. A fault without advice is an error that kafkasync has at most
 // wrapped, so only its operation is in kafkasync's words.
 func TextOf(f *kafkasync.Fault) Text {
-	t := Text{Reason: f.Kind, Risk: f.Risk, Fix: f.Fix}
+	t := Text{Reason: f.Kind, Risk: f.Risk}.WithFix(f.FixSteps())
 	isForeign := f.Verbatim || f.Risk == "" && f.Fix == ""
 
 	if isForeign && f.Operation != "" && f.Cause != "" {
@@ -57,8 +60,8 @@ func (t *Text) Fault() *kafkasync.Fault {
 		What:      human.Join(": ", t.Operation, t.What, t.Detail, t.RowData),
 		Operation: t.Operation,
 		Risk:      t.Risk,
-		Fix:       t.Fix,
 	}
+	f.WithFix(t.FixSteps())
 
 	switch {
 	case t.Step:
@@ -71,6 +74,18 @@ func (t *Text) Fault() *kafkasync.Fault {
 	}
 	return f
 }
+
+// SetFix sets Fix to the text of the steps.
+func (t *Text) SetFix(steps step.List) { t.Fix, t.Steps = steps.Fields() }
+
+// WithFix returns the text with another fix.
+func (t Text) WithFix(steps step.List) Text {
+	t.SetFix(steps)
+	return t
+}
+
+// FixSteps returns the steps of Fix.
+func (t *Text) FixSteps() step.List { return step.Of(t.Fix, t.Steps) }
 
 // Headline returns the text in one sentence.
 func (t *Text) Headline() string {
@@ -102,7 +117,7 @@ func (t *Text) Cause() string {
 // WithoutRowData returns the text that an event may keep.
 func (t *Text) WithoutRowData() Text {
 	if t.Opaque {
-		return Text{Reason: t.Reason, What: "an error whose text can quote row data", Risk: t.Risk, Fix: t.Fix, Redacted: true}
+		return Text{Reason: t.Reason, What: "an error whose text can quote row data", Risk: t.Risk, Redacted: true}.WithFix(t.FixSteps())
 	}
 
 	public := *t
@@ -114,7 +129,7 @@ func (t *Text) WithoutRowData() Text {
 // Because returns the text with another text as its cause, and with the fix for that cause.
 func (t Text) Because(cause *Text) Text {
 	t.Reason = cause.Reason
-	t.Fix = cmp.Or(cause.Fix, t.Fix)
+	t.SetFix(cmp.Or(cause.FixSteps(), t.FixSteps()))
 	t.Detail = human.Join(": ", cause.Operation, cause.What, cause.Detail)
 	t.RowData = cause.RowData
 

@@ -51,7 +51,7 @@ func (t *Text) textForVisitor() (public Text, known bool) {
 }
 
 func (t *Text) withoutDetails() Text {
-	public := Text{What: t.What, Risk: t.Risk, Fix: t.Fix, Redacted: t.Details() != ""}
+	public := Text{What: t.What, Risk: t.Risk, Redacted: t.Details() != ""}.WithFix(t.FixSteps())
 	if faultHasPublicSentences(t.Reason) {
 		public.Reason = t.Reason
 	}

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -158,12 +159,11 @@ func (ix *Index) checkAliasMoveAllowed(previous *indexInfo, generation string) e
 		effect = " (the existing index is kept)"
 	}
 
-	return target.AliasConflictError{Fault: &kafkasync.Fault{
+	return target.AliasConflictError{Fault: new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  what,
-		Fix: "to switch to the new index: kafkasync store adopt " + ix.store + effect +
-			"; or change the store's index setting in the config file",
-	}}
+	}).WithFix("to switch to the new index: " + step.Command("kafkasync store adopt "+ix.store) + step.Prose(effect) +
+		"; or change the store's index setting in the config file")}
 }
 
 // planAliasRemoval returns the actions that remove the previous index's aliases, and copies the

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -64,18 +65,17 @@ func (ix *Index) aliasConflict(own string, held []heldAlias) target.AliasConflic
 	}
 
 	effect := strings.Join(effects, "; ")
-	return target.AliasConflictError{Effect: effect, Fault: &kafkasync.Fault{
+	return target.AliasConflictError{Effect: effect, Fault: new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  strings.Join(facts, ", and ") + ", but the store writes to the index " + own,
 		Risk:  "searches of " + held[0].name + " do not return the store's documents",
-		Fix:   "to switch these searches to the store: kafkasync store adopt " + ix.store + " (this " + effect + ")",
-	}}
+	}).WithFix("to switch these searches to the store: " + step.Command("kafkasync store adopt "+ix.store) + " (this " + step.Prose(effect) + ")")}
 }
 
 // displacedError reports that other indexes hold the store's own alias.
 func (ix *Index) displacedError(generation string, held []heldAlias) error {
 	conflict := ix.aliasConflict(ix.indexName(generation), held)
-	conflict.Fix += "; or change the store's index setting in the config file"
+	conflict.WithFix(conflict.FixSteps() + "; or change the store's index setting in the config file")
 	conflict.Displaced = true
 	conflict.Resolve = func(ctx context.Context) error { return ix.MakeLive(ctx, generation, true) }
 	return conflict
@@ -88,7 +88,7 @@ func (ix *Index) withheldError(own *indexInfo, held []heldAlias) error {
 	}
 
 	conflict := ix.aliasConflict(own.name, held)
-	conflict.Fix = "during a trial, do nothing, or remove the alias from the settings file\nonly " + conflict.Fix
+	conflict.WithFix("during a trial, do nothing, or remove the alias from the settings file\nonly " + conflict.FixSteps())
 	conflict.Resolve = func(ctx context.Context) error {
 		actions := ix.actionsToAddAliases(own, own.plannedAliases().Aliases)
 		for _, h := range held {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -144,7 +145,8 @@ func (ix *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) 
 		for _, c := range columns {
 			declared, _ := inFile[c.Name].(map[string]any)
 			mapped := index.Mappings.Properties[c.Name].Type
-			f := kafkasync.Finding{ID: finding.IndexMappings, Severity: kafkasync.SeverityWarning, Fix: "kafkasync store rebuild " + ix.store}
+			f := kafkasync.Finding{ID: finding.IndexMappings, Severity: kafkasync.SeverityWarning}
+			f.Fix, f.Steps = step.Command("kafkasync store rebuild " + ix.store).Fields()
 			f.What = fmt.Sprintf("the index %s maps the field %q as %s, ", index.name, c.Name, mapped)
 
 			switch {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/engine"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
 
@@ -21,11 +22,10 @@ func (ix *Index) Remove(ctx context.Context, generation string) error {
 
 	name := ix.indexName(generation)
 	if slices.ContainsFunc(live, func(i *indexInfo) bool { return i.name == name }) {
-		return &kafkasync.Fault{
+		return new(kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("the index %s cannot be deleted: the alias still points to it", name),
-			Fix:   "to move the alias to the store's current index: kafkasync store adopt " + ix.store,
-		}
+		}).WithFix("to move the alias to the store's current index: " + step.Command("kafkasync store adopt "+ix.store))
 	}
 
 	if err := ix.deleteTrialsOf(ctx, generation); err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -91,14 +92,14 @@ func (p *schemaProblems) fault(database string) *kafkasync.Fault {
 		return nil
 	}
 
-	fix := "run in the target's database " + quoteName(database) + ":\n" + strings.Join(p.sql, "\n")
+	fix := step.Prose("run in the target's database "+quoteName(database)+":\n") + step.SQL(strings.Join(p.sql, "\n"))
 	if p.needsReview {
 		fix = "change the query; or review and " + fix
 	}
 	if p.subscribed {
 		fix = "first create the same schemas and tables in each subscribing database; then " + fix
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: strings.Join(p.what, "; "), Fix: fix}
+	return new(kafkasync.Fault{Class: kafkasync.Wait, What: strings.Join(p.what, "; ")}).WithFix(fix)
 }
 
 // checkSchema checks that the table and the role's privileges suit the configured query, and

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -24,7 +25,11 @@ import (
 func DiagnoseTableSyncModes(rules *route.Router, q source.Query, trace *source.Trace) []kafkasync.Finding {
 	var found []kafkasync.Finding
 	add := func(id string, severity kafkasync.Severity, what, why, fix string, sql ...string) {
-		found = append(found, kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix, SQL: strings.Join(sql, " ")})
+		f := kafkasync.Finding{ID: id, Severity: severity, What: what, Why: why, Fix: fix, SQL: strings.Join(sql, " ")}
+		if f.SQL != "" { // the rest of such advice is comments
+			f.Steps = step.SQL(fix)
+		}
+		found = append(found, f)
 	}
 	const ok, warning = kafkasync.SeverityOK, kafkasync.SeverityWarning
 
@@ -113,6 +118,7 @@ func scanFinding(q source.Query, d *source.Dependency, key int) kafkasync.Findin
 		"the store is blocked until this is fixed, because every change would repeat that scan",
 		cmp.Or(index, firstFix(d, source.AdviceCondition), adviceToAvoidTableScan(q, d, key)))
 	f.SQL = index
+	f.Steps = step.SQL(index)
 
 	if d.ScannedIn != nil {
 		f.What = "in " + human.DescribeTenants(d.ScannedIn) + ", " + f.What

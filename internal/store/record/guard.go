@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -42,13 +43,12 @@ func NewDeleteGuardError(kind condition.Kind, store, cause string, tenants ...st
 		part = "more than nine tenths of " + human.DescribeTenants(tenants)
 	}
 
-	return &condition.Error{Kind: kind, Effect: condition.NeedsApproval, Tenants: tenants, Err: &kafkasync.Fault{
+	return &condition.Error{Kind: kind, Effect: condition.NeedsApproval, Tenants: tenants, Err: new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  cause + ", which would delete " + part + "; the documents are not deleted yet",
 		Risk:  "applications still find the documents that the query no longer returns",
-		Fix: "check whether rows were deleted or the query was changed by mistake\n" +
-			"only if the documents should be deleted: kafkasync store adopt " + store,
-	}}
+	}).WithFix("check whether rows were deleted or the query was changed by mistake\n" +
+		"only if the documents should be deleted: " + step.Command("kafkasync store adopt "+store))}
 }
 
 // FewestLeftToTenant returns how many documents a pass must leave to a tenant, unless an operator

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
 // Owner identifies the store that has created a generation. A target keeps it as JSON beside the
@@ -110,12 +111,11 @@ func (o Ownership) OwnershipConflictFault(place string, to Owner) *kafkasync.Fau
 		whose = fmt.Sprintf("store %s (fill %s)", o.Owner.Store, o.Generation)
 	}
 
-	fault := &kafkasync.Fault{
+	fault := new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the target (%s) belongs to %s, so this store does not write to the target", place, whose),
 		Risk:  "applications get the other owner's documents",
-		Fix:   move + "\nonly if this store should replace the other owner, as after losing data_dir: kafkasync store adopt " + to.Store,
-	}
+	}).WithFix(step.Prose(move+"\nonly if this store should replace the other owner, as after losing data_dir: ") + step.Command("kafkasync store adopt "+to.Store))
 	if to.Ephemeral {
 		fault.Fix = "an ephemeral run never replaces a normal run's documents: " + moveEphemeral
 	}
@@ -130,12 +130,11 @@ func (o Ownership) otherProgramFault(place string, to Owner) *kafkasync.Fault {
 		move = "set the store's redis.prefix in the config file to a prefix that no other program uses"
 	}
 
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the target (%s) has %s that kafkasync has not written, so this store does not write to the target", place, data),
 		Risk:  risk,
-		Fix:   fmt.Sprintf("%s\nonly if the store should replace these %s: kafkasync store adopt %s", move, data, to.Store),
-	}
+	}).WithFix(step.Prose(move+"\nonly if the store should replace these "+data+": ") + step.Command("kafkasync store adopt "+to.Store))
 }
 
 // JSON returns the owner as a target keeps it; "" for the zero Owner.

@@ -94,5 +94,5 @@ func (l *Loader) ReplicaWarnings() []kafkasync.Fault {
 	case l.fallback.Load() != nil:
 		what = "the read replica cannot be used, so documents are loaded from the primary"
 	}
-	return []kafkasync.Fault{{What: what, Err: errors.New(fault.What), Fix: fault.Fix}}
+	return []kafkasync.Fault{{What: what, Err: errors.New(fault.What), Fix: fault.Fix, Steps: fault.Steps}}
 }

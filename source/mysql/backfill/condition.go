@@ -12,6 +12,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -69,11 +70,10 @@ var deniedTable = regexp.MustCompile("['`]([^'`]+)['`]$")
 // subqueryDeniedFault returns the fault for a condition that reads a table or column that the user
 // may not read.
 func (r *Reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError) error {
-	fault := &kafkasync.Fault{
+	fault := new(kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("user %s lacks SELECT on a table or column used in a WHERE condition on %s",
 			r.Session.Server.Login, page.Table), Err: serverErr,
-		Fix: "GRANT SELECT ON ... TO " + r.Session.Server.User + "; -- for each table that the condition reads",
-	}
+	}).WithFix(step.SQL("GRANT SELECT ON ... TO " + r.Session.Server.User + "; -- for each table that the condition reads"))
 
 	refused := deniedTable.FindStringSubmatch(serverErr.Message)
 	if refused == nil || serverErr.Code == mysql.ER_DBACCESS_DENIED_ERROR {
@@ -89,6 +89,6 @@ func (r *Reader) subqueryDeniedFault(page source.Page, serverErr *mysql.MyError)
 	}
 
 	fault.SQL = server.GrantSelectSQL(schema, refused[1], r.Session.Server.User)
-	fault.Fix = fault.SQL
+	fault.WithFix(step.SQL(fault.SQL))
 	return fault
 }

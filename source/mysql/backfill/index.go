@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
@@ -84,7 +85,7 @@ func cannotSeekFault(t *catalog.Table, index *catalog.Index) error {
 	}
 
 	return faults.NewRetryableFault(fmt.Sprintf("the rows of %s cannot be read in key order: the index %s %s, "+
-		"so each page would scan all rows", t.FullName, index.Name, why), fix)
+		"so each page would scan all rows", t.FullName, index.Name, why), step.SQL(fix))
 }
 
 // noUsableIndexFault returns the fault for a table that has no index for reading its rows in order.
@@ -100,7 +101,7 @@ func noUsableIndexFault(t *catalog.Table, key []string) error {
 	}
 
 	return faults.NewRetryableFault(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
-		"columns (prefix indexes do not count)", t.FullName), fix)
+		"columns (prefix indexes do not count)", t.FullName), step.SQL(fix))
 }
 
 func addRowNumbersSQL(t *catalog.Table) string {

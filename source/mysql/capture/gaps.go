@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -113,7 +114,7 @@ func (t *Tracker) SkipUnreadableEvent(ctx context.Context, decodeErr error, tabl
 		return err
 	case refused != "":
 		_, fault := kafkasync.FaultOf(decodeErr)
-		fault.Fix = "grant the database user SELECT on " + quote.Name(refused) + ", so that a backfill can resend the table; or " + fault.Fix
+		fault.WithFix(step.Prose("grant the database user SELECT on "+quote.Name(refused)+", so that a backfill can resend the table; or ") + fault.FixSteps())
 		return &fault
 	}
 

@@ -36,14 +36,11 @@ func MissingKeyFault(sel source.Selector, table string, d source.Definition) *ka
 	}
 
 	fix := faults.AdviseSkipping(sel, table, "give the table such an index; "+faults.PrimaryKeyCaveat)
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop,
 		Kind:  faultkind.NoUniqueIndex,
 		What:  table + " has no primary key, and no unique index on NOT NULL columns",
-		Fix:   fix.Text,
-
-		FixToPublish: fix.ToPublish,
-	}
+	}).WithFix(fix.Text)
 }
 
 // StopPublishingTable stops publishing a table at a position, so that it does not block the other

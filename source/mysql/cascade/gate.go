@@ -11,6 +11,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
@@ -37,7 +38,7 @@ type hindrance struct {
 }
 
 func (h *hindrance) fault() kafkasync.Fault {
-	return kafkasync.Fault{What: "cascades cannot be followed, because " + h.why, Err: h.err, Fix: h.fix.Text, SQL: h.fix.SQL}
+	return *new(kafkasync.Fault{What: "cascades cannot be followed, because " + h.why, Err: h.err, SQL: h.fix.SQL}).WithFix(h.fix.Text)
 }
 
 // gate is the admission control for read views. It is safe for concurrent use.
@@ -146,7 +147,7 @@ type capacity struct {
 func (c capacity) hindrance(needed int) *hindrance {
 	switch {
 	case strings.EqualFold(c.rowImage, "MINIMAL"):
-		return &hindrance{why: "binlog_row_image is MINIMAL", fix: faults.Fix{Text: server.AdviceToSetVariable("binlog_row_image = 'FULL'")}}
+		return &hindrance{why: "binlog_row_image is MINIMAL", fix: faults.Fix{Text: step.Prose(server.AdviceToSetVariable("binlog_row_image = 'FULL'"))}}
 	case c.free < needed:
 		return scarcity(c.limit)
 	}
@@ -156,7 +157,7 @@ func (c capacity) hindrance(needed int) *hindrance {
 func scarcity(limit string) *hindrance {
 	return &hindrance{
 		why: "too few connections are free",
-		fix: faults.Fix{Text: fmt.Sprintf("raise %s, so that %d connections are free", limit, freeToBegin)},
+		fix: faults.Fix{Text: step.Prose(fmt.Sprintf("raise %s, so that %d connections are free", limit, freeToBegin))},
 	}
 }
 

@@ -276,7 +276,7 @@ func InvalidRuleFault(table string, err error) error {
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok && known.Fix != "" {
 		fault.What += ": " + known.What
 		fault.Err = known.Err
-		fault.Fix = known.Fix
+		fault.WithFix(known.FixSteps())
 	}
 
 	return fault

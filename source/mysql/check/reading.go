@@ -37,7 +37,7 @@ func (c *checker) checkExcessPrivileges(ctx context.Context) {
 	})
 	if all {
 		c.Hintf(finding.ExcessPrivileges, "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.AdviceToGrantReplication("'kafkasync'@'%'").Text+" "+adviceToGrantSelect(c.sel, "'kafkasync'@'%'").Text, "user %s has all privileges, "+
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.dialer.AdviceToGrantReplication("'kafkasync'@'%'").Text.String()+" "+adviceToGrantSelect(c.sel, "'kafkasync'@'%'").Text.String(), "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.User)
 	}
 

@@ -81,7 +81,7 @@ func (s checkedServer) disabledReplicaLoggingVariable() string {
 func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 	if name := f.disabledReplicaLoggingVariable(); name != "" {
 		c.Errorf(finding.MySQLReplica, "the primary's changes are not in the replica's binlog, and would not be published",
-			c.withPipelineName(f.AdviceToSetAndRestart(name+"=ON")+", or read from the primary"+server.BackfillHint),
+			c.withPipelineName(f.AdviceToSetAndRestart(name+"=ON")+", or read from the primary"+server.BackfillHint().String()),
 			"%s is a replica, and does not log replicated changes: %s is OFF", f.name, name)
 	}
 	c.Okf(finding.MySQLReplica, "the server is a replica, and logs replicated changes")
@@ -92,7 +92,7 @@ func (c settingsChecker) checkReplicaSettings(f checkedServer) {
 	if order != "" && err == nil && n > 1 && !f.IsEnabled(order) {
 		c.Hintf(finding.CommitOrder,
 			"transactions that change different rows may be published out of commit order; changes to the same row stay in order",
-			f.AdviceToSetVariables("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text,
+			f.AdviceToSetVariables("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON").Text.String(),
 			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.name, workers, n)
 	}
 
@@ -109,7 +109,7 @@ func (c settingsChecker) checkGaleraNode(f checkedServer) {
 	if !f.IsEnabled("log_slave_updates") {
 		c.Errorf(finding.Galera,
 			"writes to the other servers of the cluster are not in this server's binlog, and would not be published",
-			c.withPipelineName(server.AdviceToEditOptionFile("log_slave_updates=ON")+server.BackfillHint),
+			c.withPipelineName(server.AdviceToEditOptionFile("log_slave_updates=ON")+server.BackfillHint().String()),
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.name)
 	}
 
@@ -147,7 +147,7 @@ func (c settingsChecker) checkSemiSync(f checkedServer) {
 	}
 
 	if f.IsEnabled(enabled) && !f.VariableIs(point, "AFTER_SYNC") {
-		c.Warnf(finding.SemiSync, why, f.AdviceToSetVariables("", point+" = 'AFTER_SYNC'").Text,
+		c.Warnf(finding.SemiSync, why, f.AdviceToSetVariables("", point+" = 'AFTER_SYNC'").Text.String(),
 			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.name, point, waits)
 	}
 

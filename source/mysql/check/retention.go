@@ -39,10 +39,10 @@ func (c settingsChecker) checkRetention(f checkedServer) {
 		// non-zero.
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
-	fix := f.AdviceToSetVariables("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text
+	fix := f.AdviceToSetVariables("this keeps 7 days of binlog; make sure that the disk has room for it", settings...).Text.String()
 
 	limit := f.BinlogSizeLimit()
-	more := f.AdviceToSetVariables("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text
+	more := f.AdviceToSetVariables("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0").Text.String()
 	early := f.oldestBinlogAge > 0 && f.oldestBinlogAge < min(cmp.Or(kept, goodRetention), goodRetention)
 
 	switch {
@@ -77,7 +77,7 @@ func (c settingsChecker) hintIfBinlogMayNeverBePurged(f checkedServer) {
 	if f.NeedsConnectedReplicasToPurge() {
 		c.Hintf(finding.BinlogDiskUsage,
 			"if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
-			f.AdviceToSetVariables("", "slave_connections_needed_for_purge = 0").Text,
+			f.AdviceToSetVariables("", "slave_connections_needed_for_purge = 0").Text.String(),
 			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
 			f.name, f.Variables["slave_connections_needed_for_purge"])
 	}

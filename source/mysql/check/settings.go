@@ -48,7 +48,7 @@ func (c settingsChecker) checkBinlogSettings(f checkedServer) {
 
 	if f.VariableIs("server_id", "0") {
 		c.Errorf(finding.ServerID, "a server with server_id 0 refuses to send its binlog",
-			f.AdviceToSetVariables("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text, "server_id of %s is 0", f.name)
+			f.AdviceToSetVariables("instead of 1, you can use any positive number that no other server uses", "server_id = 1").Text.String(), "server_id of %s is 0", f.name)
 	}
 	c.Okf(finding.ServerID, "the server has a server_id")
 
@@ -60,7 +60,7 @@ func (c settingsChecker) checkBinlogSettings(f checkedServer) {
 	if !f.VariableIs(flush, "1") {
 		c.Hintf(finding.SyncBinlog,
 			"if the server's machine crashes, the binlog may lose transactions that were already published. In that case, "+
-				"all tables are resent or the pipeline stops", f.AdviceToSetVariables("with this setting, each commit waits for a disk sync", flush+" = 1").Text,
+				"all tables are resent or the pipeline stops", f.AdviceToSetVariables("with this setting, each commit waits for a disk sync", flush+" = 1").Text.String(),
 			"%s does not sync its binlog to disk at each commit: %s is %s", f.name, flush, f.Variables[flush])
 	}
 	c.Okf(finding.SyncBinlog, "the binlog is synced to disk at each commit")
@@ -75,7 +75,7 @@ func (c settingsChecker) checkGTIDSettings(f checkedServer) {
 		if !f.IsEnabled("gtid_strict_mode") {
 			c.Warnf(finding.GTIDStrictMode,
 				"two servers may use the same GTID sequence number, so after a failover the pipeline may resume at the wrong position",
-				f.AdviceToSetVariables("", "gtid_strict_mode = ON").Text, "gtid_strict_mode of %s is OFF", f.name)
+				f.AdviceToSetVariables("", "gtid_strict_mode = ON").Text.String(), "gtid_strict_mode of %s is OFF", f.name)
 		}
 		c.Okf(finding.GTIDStrictMode, "GTID sequence numbers only increase")
 		return

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -93,7 +94,7 @@ func (c *tableChecker) reportUnmatchedRule(name string, all []string) {
 	schema, table := source.SplitName(name)
 	fix := faults.SQLFix(server.GrantSelectSQL(schema, table, c.server.User), " -- if the table does not exist, create it, or remove the rule from the config file")
 	if misspelled := findings.MissingTableAdvice(name, all, ""); misspelled != "" {
-		fix = faults.Fix{Text: misspelled}
+		fix = faults.Fix{Text: step.Prose(misspelled)}
 	}
 
 	c.ErrorWithSQLFixf(finding.CapturedTables, why, fix,
@@ -180,12 +181,11 @@ func (c *tableChecker) reportRuleError(t *catalog.Table, err error) {
 
 	correctRule := fmt.Sprintf("correct the rule for %s; its columns are %s", quote.Name(t.FullName), quote.Names(t.ColumnNames()))
 	c.ReportTableFailure(finding.RuleColumns, t.FullName, &kafkasync.Fault{
-		Kind: cause.Kind,
-		What: cause.What,
-		Risk: c.consequenceOfUnpublishableTable(t, keyless == nil),
-		Fix:  cmp.Or(cause.Fix, correctRule),
-
-		FixToPublish: cause.FixToPublish,
+		Kind:  cause.Kind,
+		What:  cause.What,
+		Risk:  c.consequenceOfUnpublishableTable(t, keyless == nil),
+		Fix:   cmp.Or(cause.Fix, correctRule),
+		Steps: cause.Steps,
 	}, c.withPipelineName)
 }
 
@@ -327,7 +327,7 @@ func (c *tableChecker) checkRowImages() {
 		if partial && len(json) > 0 {
 			c.Errorf(finding.PartialJSON,
 				"a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
-				c.server.AdviceToSetVariables("", "binlog_row_value_options = ''").Text, "the "+
+				c.server.AdviceToSetVariables("", "binlog_row_value_options = ''").Text.String(), "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
 				strings.Join(json, ", "), findings.Table(t.FullName), c.server.Variables["binlog_row_value_options"])
 		}

@@ -86,7 +86,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	}
 
 	r.WholeRow = c.imageFix.Text == ""
-	r.IdentityFix = c.imageFix.Text
+	r.IdentityFix = c.imageFix.Text.String()
 	r.IdentitySQL = c.imageFix.SQL
 
 	if err := t.LoadIndexes(ctx, c.session); err != nil {

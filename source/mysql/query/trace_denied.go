@@ -10,6 +10,7 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
 	"github.com/kafkasync/kafkasync/source/sqltree"
@@ -42,11 +43,10 @@ func (c *traceCatalog) missingGrantsFault(ctx context.Context, q source.Query) e
 		return nil
 	}
 
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		Err:   refusal,
-		Fix:   strings.Join(grants, "\n"),
 		SQL:   strings.Join(grants, "\n"),
 		What:  "user " + user + " is not allowed to run the query, or a table of the query does not exist",
-	}
+	}).WithFix(step.SQL(strings.Join(grants, "\n")))
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -55,14 +56,13 @@ func requireSameNumbering(ctx context.Context, c *server.Session, r server.Role,
 		}
 	}
 
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("the checkpoint is not known to come from the binlog of %s, "+
 			"and each member of the Galera cluster numbers transactions differently", c.Server.Host),
 		Risk: "the changes since the last checkpoint",
 		Err:  errOtherNumbering,
-		Fix:  "run " + server.FixNewSlot + "; to avoid this, set wsrep_gtid_mode=ON on all members",
-	}
+	}).WithFix("run " + step.Command(server.FixNewSlot) + "; to avoid this, set wsrep_gtid_mode=ON on all members")
 }
 
 // binlogContinues reports whether the binlog still has the checkpoint where it was read, or begins

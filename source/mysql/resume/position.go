@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
@@ -25,10 +26,10 @@ func Verify(ctx context.Context, c *server.Session, at binlog.Position) error {
 
 	case at.Kind == binlog.KindMySQL && !c.MariaDB:
 		if !c.Server.GTID {
-			return &kafkasync.Fault{
+			return new(kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.Server.Host),
-				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: server.FixGTIDs + " or run " + server.FixNewSlot, SQL: server.FixGTIDs,
-			}
+				Risk: "transactions without a GTID, because a GTID position cannot track them", SQL: server.FixGTIDs,
+			}).WithFix(step.SQL(server.FixGTIDs) + " or run " + step.Command(server.FixNewSlot))
 		}
 		return verifyResumeMySQL(ctx, c, at)
 
@@ -161,8 +162,8 @@ func transactionsNotInBinlogFault(host, setting string) *kafkasync.Fault {
 		fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
 		"the changes made by the transactions that are missing from the binlog",
-		"point the source URL at a server that has these transactions in its binlog; or "+server.AdviceToEditOptionFile(setting+"=ON")+
-			", and then run "+server.FixNewSlot,
+		step.Prose("point the source URL at a server that has these transactions in its binlog; or "+server.AdviceToEditOptionFile(setting+"=ON")+
+			", and then run ")+step.Command(server.FixNewSlot),
 	)
 }
 

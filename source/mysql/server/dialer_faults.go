@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -29,7 +30,7 @@ func (d *Dialer) classifyConnectError(err error, host string) error {
 			}
 
 			if d.tlsFault(err) != nil || isPluginRefused(err) {
-				fault.Fix += retriesRarely
+				fault.WithFix(fault.FixSteps() + retriesRarely)
 			}
 			return fault, err
 		}
@@ -42,10 +43,11 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 	if errors.Is(err, errClearText) {
 		return faults.NewRetryableFault(
 			fmt.Sprintf("the server asks for the password of user %s in clear text, but its certificate is not verified", d.address.user),
-			fmt.Sprintf("set tls=%s in source.%s.url, with ssl-ca for a private CA; or: %s", tlsVerifyFull, d.Flavour, d.adviceToSwitchAuthPlugin()))
+			step.Prose(fmt.Sprintf("set tls=%s in source.%s.url, with ssl-ca for a private CA; or: ", tlsVerifyFull, d.Flavour))+
+				step.SQL(d.adviceToSwitchAuthPlugin()))
 	}
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
-		return faults.NewRetryableFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", d.address.user, method[1]), d.adviceToSwitchAuthPlugin())
+		return faults.NewRetryableFault(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", d.address.user, method[1]), step.SQL(d.adviceToSwitchAuthPlugin()))
 	}
 
 	serverErr, ok := errors.AsType[*mysql.MyError](err)
@@ -57,8 +59,8 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
 		if d.address.iam != nil {
 			return faults.NewRetryableFault("the server rejects the IAM token of user "+d.address.user,
-				"ALTER USER "+quote.MySQLAccount(d.address.user, "%")+" IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
-					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
+				step.SQL("ALTER USER "+quote.MySQLAccount(d.address.user, "%")+" IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
+					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region"))
 		}
 		if strings.HasSuffix(d.address.currentPassword(), "\n") {
 			return faults.NewRetryableFault(fmt.Sprintf("the server rejects user %s or the password, which ends with a line break", d.address.user),
@@ -71,13 +73,13 @@ func (d *Dialer) authFault(err error) *kafkasync.Fault {
 			WithKind(faultkind.DatabaseLogin)
 	case erPluginNotLoaded: // MySQL 8.4 disables mysql_native_password, and 9.0 removes it
 		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s has an authentication plugin that the server has not loaded", d.address.user),
-			d.adviceToSwitchAuthPlugin())
+			step.SQL(d.adviceToSwitchAuthPlugin()))
 	case erLocked, erLockedMariaDB, erBlocked:
 		return faults.NewRetryableFault(fmt.Sprintf("the account of user %s is locked", d.address.user),
-			"ALTER USER "+quote.MySQLAccount(d.address.user, "%")+" ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
+			step.SQL("ALTER USER "+quote.MySQLAccount(d.address.user, "%")+" ACCOUNT UNLOCK; -- replace '%' with the host of the user's account"))
 	case mysql.ER_HOST_NOT_PRIVILEGED:
 		return faults.NewRetryableFault("the server has no user account that is allowed to connect from this host",
-			"CREATE USER "+quote.MySQLAccount(d.address.user, "%")+" IDENTIFIED BY '...';")
+			step.SQL("CREATE USER "+quote.MySQLAccount(d.address.user, "%")+" IDENTIFIED BY '...';"))
 	case mysql.ER_HOST_IS_BLOCKED:
 		return faults.NewRetryableFault("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
 	case erSecureTransportRequired:

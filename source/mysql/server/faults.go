@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -26,8 +27,8 @@ const (
 
 // StopFault returns a fault that stops the pipeline: what has happened, which changes are at risk,
 // and what to do.
-func StopFault(what, risk, fix string) *kafkasync.Fault {
-	return &kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: risk, Fix: fix}
+func StopFault[T string | step.List](what, risk string, fix T) *kafkasync.Fault {
+	return new(kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: risk}).WithFix(step.From(fix))
 }
 
 // AdviceToSetVariable returns the advice to set a server variable. The advice is generic, because a
@@ -76,7 +77,7 @@ func FaultOf(serverErr *mysql.MyError) *kafkasync.Fault {
 	case mysql.ER_MUST_CHANGE_PASSWORD, erPasswordExpired:
 		// MariaDB accepts the connection, but rejects its statements.
 		return faults.NewRetryableFault("the user's password has expired",
-			"ALTER USER ... IDENTIFIED BY '...' PASSWORD EXPIRE NEVER; -- if the password changes, update it in the config file and restart the node")
+			step.SQL("ALTER USER ... IDENTIFIED BY '...' PASSWORD EXPIRE NEVER; -- if the password changes, update it in the config file and restart the node"))
 	case mysql.ER_NO_BINARY_LOGGING:
 		return faults.NewRetryableFault("the server writes no binary log", fixNoBinlog)
 	case mysql.ER_SERVER_SHUTDOWN:
@@ -108,7 +109,7 @@ func FaultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 		return LostTransactionsFault(nil), true
 	case has("anonymous transaction"):
 		fault = StopFault("the binlog contains transactions without a GTID, which a GTID position cannot identify",
-			"the changes of these transactions", FixGTIDs+" then run "+FixNewSlot)
+			"the changes of these transactions", step.SQL(FixGTIDs)+" then run "+step.Command(FixNewSlot))
 		fault.SQL = FixGTIDs
 		return fault, false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
@@ -119,34 +120,34 @@ func FaultForBinlogReadError(text string) (fault *kafkasync.Fault, lost bool) {
 	case has("max_allowed_packet"):
 		return faults.NewRetryableFault("a binlog event is larger than the server's max_allowed_packet", AdviceToSetVariable("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
-		damaged := StopFault("the server cannot read its own binlog", "the changes in the damaged file", FixNewSlot)
+		damaged := StopFault("the server cannot read its own binlog", "the changes in the damaged file", step.Command(FixNewSlot))
 		return damaged.WithKind(faultkind.NeedsRecovery), true
 	}
 
 	return StopFault("the server refuses to send its binlog",
-		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+FixNewSlot), false
+		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+step.Command(FixNewSlot)), false
 }
 
 // BinlogPurgedFault returns the fault for a purged binlog. Fault.What must stay the same, because
 // repeats of a fault are recognized by that text. So it omits the missing range, which may grow
 // while the pipeline waits.
 func BinlogPurgedFault(missing error) *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server has purged binlog files that are still needed", Risk: "changes between the last checkpoint and the " +
 			"beginning of the server's binlog",
-		Kind: faultkind.NeedsRecovery, Fix: FixNewSlot, Err: missing,
-	}
+		Kind: faultkind.NeedsRecovery, Err: missing,
+	}).WithFix(step.Command(FixNewSlot))
 }
 
 // LostTransactionsFault returns the fault for a server that lacks transactions that were already
 // read. missing lists them.
 func LostTransactionsFault(missing error) *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server lacks transactions that were published: the server was promoted before it received " +
 			"them, or was restored from a backup",
 		Risk: "consumers have changes that the database has lost, and the server's newer changes may not be published",
-		Fix:  "point the source URL at a server that has these transactions; or run " + FixNewSlot, Err: missing,
-	}
+		Err:  missing,
+	}).WithFix("point the source URL at a server that has these transactions; or run " + step.Command(FixNewSlot))
 }
 
 // MismatchFault returns the fault for a server whose binlog is not a continuation of the one
@@ -155,7 +156,7 @@ func MismatchFault(host, why string) error {
 	return redial.OtherServer(StopFault(
 		fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
 		"changes may be missed, because the last checkpoint is not a position in this server's binlog",
-		"correct the source URL; or, if this server replaces the previous one, run "+FixNewSlot,
+		"correct the source URL; or, if this server replaces the previous one, run "+step.Command(FixNewSlot),
 	))
 }
 
@@ -173,16 +174,18 @@ func IsMissingPrivilege(err error) bool {
 // UnloggedChangesFault returns the fault for a server that applies replicated changes without
 // logging them.
 func UnloggedChangesFault(host, setting string) *kafkasync.Fault {
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
 			"its binlog: %s is OFF", host, setting),
-		Risk: "the replicated changes", Fix: AdviceToEditOptionFile(setting+"=ON") + ", or read from the primary" + BackfillHint,
-	}
+		Risk: "the replicated changes",
+	}).WithFix(step.Prose(AdviceToEditOptionFile(setting+"=ON")+", or read from the primary") + BackfillHint())
 }
 
 // BackfillHint is appended to the advice for a server that does not log replicated changes, because
 // the changes that it has already applied stay missing from the binlog.
-const BackfillHint = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
+func BackfillHint() step.List {
+	return "; then publish the missing changes: " + step.Command("kafkasync backfill start "+faults.Pipeline+" --table TABLE")
+}
 
 // AdviceToGrantReplication returns the statement that lets a user read the binlog.
 func (d *Dialer) AdviceToGrantReplication(user string) faults.Fix {

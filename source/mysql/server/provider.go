@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -64,7 +65,7 @@ func (f Facts) AdviceToSetVariables(remark string, settings ...string) faults.Fi
 
 	if where := f.DetectProvider().WhereToSetServerVariables(); where != "" {
 		values := strings.NewReplacer(" = ''", " to an empty value", " = ", "=", "'", "").Replace(strings.Join(settings, ", "))
-		return faults.Fix{Text: strings.TrimSuffix(fmt.Sprintf("in %s, set %s; %s", where, values, remark), "; ")}
+		return faults.Fix{Text: step.Prose(strings.TrimSuffix(fmt.Sprintf("in %s, set %s; %s", where, values, remark), "; "))}
 	}
 
 	verb := "SET PERSIST "

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -134,7 +135,7 @@ func missingPrivilegesFault(role string, all []catalog.Table, found []missingPri
 		add("row-level security hides rows from the role", fixBypass)
 	}
 
-	return faults.Fix{Text: strings.Join(fixes, " "), SQL: grants}.ToRetryableFault(fmt.Sprintf("role %s is not allowed to read %s: %s",
+	return faults.Fix{Text: step.SQL(strings.Join(fixes, " ")), SQL: grants}.ToRetryableFault(fmt.Sprintf("role %s is not allowed to read %s: %s",
 		role, findings.JoinNames(names), strings.Join(lacks, ", and ")))
 }
 
@@ -165,14 +166,14 @@ func (p *pagePlan) permissionDeniedFault(refused *pgconn.PgError, page source.Pa
 	object := deniedObject.FindStringSubmatch(refused.Message)
 	switch {
 	case server.MatchesMessageOrRoutine(refused, "row-level security", "check_enable_rls"):
-		fault.Fix = fmt.Sprintf(fixBypass, server.QuoteName(role))
+		fault.WithFix(step.SQL(fmt.Sprintf(fixBypass, server.QuoteName(role))))
 	case object == nil:
 	case object[1] == "schema":
 		fault.SQL = fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", server.QuoteName(object[2]), server.QuoteName(role))
-		fault.Fix = fault.SQL
+		fault.WithFix(step.SQL(fault.SQL))
 	default:
 		fault.SQL = fmt.Sprintf("GRANT SELECT ON %s TO %s;", server.QuoteName(object[2]), server.QuoteName(role))
-		fault.Fix = fault.SQL + " -- add the schema name if the table is not on the search path"
+		fault.WithFix(step.SQL(fault.SQL + " -- add the schema name if the table is not on the search path"))
 	}
 	return fault
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -160,7 +161,7 @@ func (r *Rows) MissingIndexFault(ctx context.Context, conn *pgx.Conn) (*kafkasyn
 	statements := slicesx.Map(filled[:min(len(filled), catalog.MaxTablesInFix)], func(h catalog.Heap) string {
 		return fmt.Sprintf("CREATE INDEX CONCURRENTLY ON %s (%s);", h.QuotedName(), server.QuoteNames(r.order))
 	})
-	return faults.NewRetryableFault(what, server.JoinStatements(statements)), nil
+	return faults.NewRetryableFault(what, step.SQL(server.JoinStatements(statements))), nil
 }
 
 // rowsToPage returns what a page reads. It returns a Fault if that cannot be read, or not cheaply.

@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -18,7 +19,7 @@ import (
 // while the table or partition is in publication p.
 func (p *Publication) adviseHowToUnblockUpdates(h catalog.Relation) faults.Fix {
 	if h.Unsent == 's' && p.OID != 0 {
-		return faults.Fix{Text: PublishGeneratedColumnsSQL(p.Name) + OtherPublicationsNote}
+		return faults.Fix{Text: step.SQL(PublishGeneratedColumnsSQL(p.Name) + OtherPublicationsNote)}
 	}
 	return h.AdviseReplicaIdentity(nil)
 }
@@ -81,8 +82,8 @@ func adviseLogging(sel source.Selector, t *catalog.Table, h catalog.Relation) fa
 	if sel.IsCapturedOnlyByWildcard(t.Name) {
 		return faults.AdviseSkipping(sel, t.Name, "make it logged (ALTER TABLE ... SET LOGGED), which writes it to the WAL once")
 	}
-	return faults.Fix{Text: "ALTER TABLE " + h.QuotedName() + " SET LOGGED; -- writes the whole table to the WAL once; " +
-		"or set skip: true in a rule for the table"}
+	return faults.Fix{Text: step.SQL("ALTER TABLE " + h.QuotedName() + " SET LOGGED; -- writes the whole table to the WAL once; " +
+		"or set skip: true in a rule for the table")}
 }
 
 // adviseEndingExclusion returns the statement that takes a table off the publication's EXCEPT list.

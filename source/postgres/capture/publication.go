@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
@@ -182,8 +183,7 @@ func (p *Publication) WithAddTableAdvice(fault *kafkasync.Fault, t *catalog.Tabl
 
 	both := *fault
 	both.SQL = "BEGIN; " + fault.SQL + " " + server.JoinStatements(addTablesSQL(p.Name, missing)) + " COMMIT;"
-	both.Fix = strings.Replace(fault.Fix, fault.SQL, both.SQL, 1)
-	return &both
+	return both.WithFix(fault.FixSteps().Map(func(text string) string { return strings.Replace(text, fault.SQL, both.SQL, 1) }))
 }
 
 // requireValidOptions rejects a publication that leaves out operations, or publishes partitions
@@ -199,10 +199,9 @@ func (p *Publication) requireValidOptions() error {
 // statement, which fixes all of them.
 func (p *Publication) Problems() (found []Problem) {
 	add := func(id, what, risk string) {
-		found = append(found, Problem{id, &kafkasync.Fault{
+		found = append(found, Problem{id, new(kafkasync.Fault{
 			Class: kafkasync.Wait, What: "publication " + p.Name + " " + what, Risk: risk,
-			Fix: fmt.Sprintf("ALTER PUBLICATION %s SET (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);", server.QuoteName(p.Name)),
-		}})
+		}).WithFix(step.SQL(fmt.Sprintf("ALTER PUBLICATION %s SET (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);", server.QuoteName(p.Name))))})
 	}
 
 	if !p.Insert || !p.Update || !p.Delete || !p.Truncate {
@@ -267,17 +266,16 @@ func execPublicationDDL(ctx context.Context, conn *pgx.Conn, statement string) e
 
 	switch {
 	case server.HasSQLState(err, "42501"):
-		return &kafkasync.Fault{
+		return new(kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the role is not allowed to change the publication",
-			Err: err, Fix: statement + runAsOwnerNote,
-		}
+			Err: err,
+		}).WithFix(step.SQL(statement + runAsOwnerNote))
 	case server.HasSQLState(err, "55P03"):
-		return &kafkasync.Fault{
+		return new(kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the publication cannot be changed while a table is locked by " +
 				"a maintenance operation or schema change", Err: err,
-			Fix: "kafkasync retries automatically; if the lock persists, end the session that holds the lock (see pg_stat_activity). " +
-				"The blocked statement is: " + statement,
-		}
+		}).WithFix("kafkasync retries automatically; if the lock persists, end the session that holds the lock (see pg_stat_activity). " +
+			"The blocked statement is: " + step.SQL(statement))
 	}
 	return server.Classify(err, "running "+statement)
 }
@@ -298,6 +296,6 @@ func withOnlyKeyword(quoted string) string { return "ONLY " + quoted }
 
 // MissingPublicationError returns the error for a slot whose publication does not exist.
 func MissingPublicationError(name string) error {
-	return source.WrapInLostError(server.StopFault("changes made after the publication was dropped are not published", faults.NewSlot,
+	return source.WrapInLostError(server.StopFault("changes made after the publication was dropped are not published", step.Command(faults.NewSlot),
 		"the publication %s no longer exists", name).WithKind(faultkind.NeedsRecovery))
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -178,7 +179,7 @@ func (pb *Publisher) unpublishTableWithFailingDML(ctx context.Context, conn *pgx
 // is published.
 func (pb *Publisher) UpdatesAndDeletesFailFault(p *Publication, t *catalog.Table) *kafkasync.Fault {
 	h := t.RelationWithBadIdentity()
-	fix := faults.Fix{Text: dropFromPublicationSQL(p.Name, t.QuotedName()) + " -- run this as a superuser, or as the owner of the publication"}
+	fix := faults.Fix{Text: step.SQL(dropFromPublicationSQL(p.Name, t.QuotedName()) + " -- run this as a superuser, or as the owner of the publication")}
 	if !p.canRemoveTableIndividually(t) {
 		fix = p.adviseHowToUnblockUpdates(*h)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -164,7 +165,7 @@ func invalidTableRuleFault(t *catalog.Table, err error) *kafkasync.Fault {
 	if known, ok := errors.AsType[*kafkasync.Fault](err); ok {
 		fault.Kind = known.Kind
 		fault.What = known.What
-		fault.Fix = cmp.Or(known.Fix, fault.Fix)
+		fault.WithFix(cmp.Or(known.FixSteps(), fault.FixSteps()))
 	}
 	return fault
 }
@@ -181,11 +182,11 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 	unfilter := removePublicationFiltersSQL(p.Name, t)
 
 	if m != nil && m.Filter != "" {
-		found = append(found, Problem{finding.PublicationFilters, &kafkasync.Fault{
+		found = append(found, Problem{finding.PublicationFilters, new(kafkasync.Fault{
 			Class: kafkasync.Wait, Kind: faultkind.FilteredRows,
 			What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
-			Risk: "changes of other rows are not published", Fix: unfilter, SQL: unfilter,
-		}})
+			Risk: "changes of other rows are not published", SQL: unfilter,
+		}).WithFix(step.SQL(unfilter))})
 	}
 
 	hidden := p.omittedColumns(t, requiredColumns(t, pb.selector))
@@ -194,11 +195,11 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 	}
 
 	columns := strings.Join(hidden, ", ")
-	fault := &kafkasync.Fault{
+	fault := new(kafkasync.Fault{
 		Class: kafkasync.Wait, Kind: faultkind.FilteredColumns,
 		What: fmt.Sprintf("publication %s omits required columns of %s (%s)", p.Name, t.Name, columns),
-		Risk: "the table's messages lack part of their key or payload", Fix: unfilter, SQL: unfilter,
-	}
+		Risk: "the table's messages lack part of their key or payload", SQL: unfilter,
+	}).WithFix(step.SQL(unfilter))
 	if m != nil && m.Columns != nil {
 		return append(found, Problem{finding.PublicationFilters, fault})
 	}
@@ -209,7 +210,7 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 	fault.Fix = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", quote.Names(hidden), quote.Name(t.Name))
 	fault.SQL = ""
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
-		fault.Fix = PublishGeneratedColumnsSQL(p.Name)
+		fault.WithFix(step.SQL(PublishGeneratedColumnsSQL(p.Name)))
 	}
 	return append(found, Problem{finding.WALColumns, fault})
 }

@@ -273,7 +273,7 @@ func (t *SkippedTables) skipUndecodableRow(ctx context.Context, oid uint32, name
 func cannotSkipRowFault(why, refused error) error {
 	doing, fault := kafkasync.FaultOf(why)
 	if _, read := kafkasync.FaultOf(refused); read.Fix != "" && read.Fix != fault.Fix {
-		fault.Fix += "; or make the table readable, so that a backfill can resend it: " + read.Fix
+		fault.WithFix(fault.FixSteps() + "; or make the table readable, so that a backfill can resend it: " + read.FixSteps())
 	}
 	return fmt.Errorf("%s%w", doing, &fault)
 }

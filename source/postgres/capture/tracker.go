@@ -24,6 +24,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
@@ -482,10 +483,10 @@ func (tr *Tracker) requireConfigRuleForTable(table string) error {
 		return nil
 	}
 
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Wait, What: table + " is captured by this pipeline, but no longer matches any rule in the config file",
 		Risk: "changes of this table",
-		Fix: fmt.Sprintf("restore the table's rule, or stop capturing the table: %s (or add the rule {%s, skip: true})",
-			quote.Kafkasync("table forget", faults.Pipeline, table), source.MatchOf(table)),
-	}
+	}).WithFix("restore the table's rule, or stop capturing the table: " +
+		step.Command(quote.Kafkasync("table forget", faults.Pipeline, table).String()) +
+		step.Prose(" (or add the rule {"+source.MatchOf(table)+", skip: true})"))
 }

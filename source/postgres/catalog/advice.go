@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -23,7 +24,7 @@ func (r *Relation) AdviseReplicaIdentity(columns []string) faults.Fix {
 		if len(columns) > 0 {
 			with = "a unique index over " + quote.Names(columns) + " (all NOT NULL), and set REPLICA IDENTITY USING INDEX to that index"
 		}
-		return faults.Fix{Text: "give " + quote.Name(r.Name) + " " + with + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
+		return faults.Fix{Text: step.Prose("give " + quote.Name(r.Name) + " " + with + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning)}
 	}
 
 	if r.PrimaryKey() != nil {
@@ -60,7 +61,7 @@ func (r *Relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 		if x.NotNull && fits(x) {
 			fix := faults.SQLFix(alter+"USING INDEX "+server.QuoteName(x.Name)+";", "")
 			if r.UnsentIfFull {
-				fix.Text += " -- if a publication has a column list, the list must include the replica identity's columns"
+				fix = fix.Append(" -- if a publication has a column list, the list must include the replica identity's columns")
 			}
 			return fix
 		}
@@ -74,7 +75,7 @@ func (r *Relation) adviseReplicaIdentityIndex(columns []string) faults.Fix {
 func (r *Relation) AdviseLoggingFullOldRows(option string) faults.Fix {
 	or := "remove " + option + " from the rule"
 	if r.UnsentIfFull {
-		return faults.Fix{Text: or + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning}
+		return faults.Fix{Text: step.Prose(or + "; do not use REPLICA IDENTITY FULL: " + fullIdentityWarning)}
 	}
 	return r.AdviseReplicaIdentityFull().Append("; or " + or)
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -75,7 +76,7 @@ func (t *Table) NoUsableIndexFault(key []string) *kafkasync.Fault {
 	if t.Kind == 'p' && len(unindexed) > 0 {
 		fix += " -- each partition needs this index, including partitions created later"
 	}
-	return faults.NewRetryableFault(what, fix)
+	return faults.NewRetryableFault(what, step.SQL(fix))
 }
 
 // NullableColumns returns those of the named columns that may be NULL.

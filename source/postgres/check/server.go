@@ -150,7 +150,7 @@ func checkReplicationConnection(ctx context.Context, c *checker) bool {
 	if server.HasSQLState(err, "42501") && errors.As(err, &fault) {
 		// Detect the hosting provider from c.server, because the host name may not reveal it.
 		fix := c.server.DetectProvider().GrantReplicationFix(c.server.Role)
-		fault.Fix = fix.Text
+		fault.WithFix(fix.Text)
 		fault.SQL = fix.SQL
 	}
 	if err != nil {

@@ -147,7 +147,7 @@ func (c *traceCatalog) loadReplicaIdentity(ctx context.Context, r *trace.Relatio
 	// Postgres would then reject the application's UPDATE and DELETE.
 	if !slices.ContainsFunc(partial, func(h catalog.Relation) bool { return h.UnsentIfFull }) {
 		for _, h := range partial {
-			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.AdviseReplicaIdentityFull().Text)
+			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.AdviseReplicaIdentityFull().Text.String())
 			r.IdentitySQL += h.AdviseReplicaIdentityFull().SQL
 		}
 		r.IdentityAlternative = t.AdviseIndexInsteadOfFull

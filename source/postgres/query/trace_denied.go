@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/faults"
@@ -153,7 +154,7 @@ func (c *catalogForDeniedQuery) adviseMissingGrants(role string) faults.Fix {
 	add("SELECT ON", c.tables)
 
 	if len(fixes) == 0 {
-		return faults.Fix{Text: fmt.Sprintf("grant role %s the privilege that the server's error names, such as EXECUTE on a function", quote.Name(role))}
+		return faults.Fix{Text: step.Prose(fmt.Sprintf("grant role %s the privilege that the server's error names, such as EXECUTE on a function", quote.Name(role)))}
 	}
 	return faults.SQLFix(strings.Join(fixes, "\n"), "")
 }

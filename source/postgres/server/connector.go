@@ -70,7 +70,7 @@ func rewordErrorForTargetDatabase(err error) error {
 	keys := strings.NewReplacer("source.postgres.", "the store's postgres.")
 	doing, fault := kafkasync.FaultOf(err)
 	fault.What = keys.Replace(fault.What)
-	fault.Fix = keys.Replace(fault.Fix)
+	fault.WithFix(fault.FixSteps().Map(keys.Replace))
 	fault.SQL = ""
 	return fmt.Errorf("%s%w", keys.Replace(doing), &fault)
 }

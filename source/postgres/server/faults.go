@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
@@ -23,8 +24,9 @@ const (
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
 	fixStandby   = "list the primary and its standbys in source.postgres.url, and add target_session_attrs=read-write"
 	fixReadOnly  = "if the server is a standby: " + fixStandby + "; if it is the primary, fix the reason why it was made read-only (a full disk, a " +
-		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + ManagedServerNote
-	FixLocks = "raise max_locks_per_transaction, and restart Postgres"
+		"failover), then: "
+	writableSQL = "ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + ManagedServerNote
+	FixLocks    = "raise max_locks_per_transaction, and restart Postgres"
 )
 
 // CannotConnectNow is the SQLSTATE of a login to a server that is starting up or shutting down.
@@ -148,7 +150,7 @@ func LostWALFault(err error) *kafkasync.Fault {
 	}
 
 	lost := func(what string) *kafkasync.Fault {
-		return StopFault(RiskSlotGone, faults.NewSlot, "%s", what).WithKind(faultkind.NeedsRecovery)
+		return StopFault(RiskSlotGone, step.Command(faults.NewSlot), "%s", what).WithKind(faultkind.NeedsRecovery)
 	}
 	switch pg.Code {
 	case "55000":
@@ -219,7 +221,7 @@ func faultForSQLState(code string) *kafkasync.Fault {
 		return faults.NewRetryableFault("the server does not support this operation; is it a standby running Postgres 15 or earlier?",
 			fixStandby)
 	case "25006":
-		return faults.NewRetryableFault("the server is read-only", fixReadOnly)
+		return faults.NewRetryableFault("the server is read-only", fixReadOnly+step.SQL(writableSQL))
 	case "42501":
 		return faults.NewRetryableFault("the role lacks a privilege", faults.Check)
 	case "53100":
@@ -278,7 +280,7 @@ func faultForSQLState55000(pg *pgconn.PgError) *kafkasync.Fault {
 // walOlderThanPublicationFault returns the Fault for WAL written before the publication existed.
 // Decoding reads the catalog as of each change, so recreating the publication does not help.
 func walOlderThanPublicationFault() *kafkasync.Fault {
-	return StopFault("changes written while the publication did not exist are not published", faults.NewSlot,
+	return StopFault("changes written while the publication did not exist are not published", step.Command(faults.NewSlot),
 		"the server cannot decode a change in the WAL, because the publication did not exist when the change was written").
 		WithKind(faultkind.NeedsRecovery)
 }
@@ -291,8 +293,8 @@ func HasSQLState(err error, code string) bool {
 
 // StopFault returns a Fault that stops the pipeline until an operator intervenes.
 // The description is formatted as by fmt.Sprintf.
-func StopFault(risk, fix, format string, args ...any) *kafkasync.Fault {
-	return &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf(format, args...), Risk: risk, Fix: fix}
+func StopFault[T string | step.List](risk string, fix T, format string, args ...any) *kafkasync.Fault {
+	return new(kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf(format, args...), Risk: risk}).WithFix(step.From(fix))
 }
 
 // ErrorIfServerSkippedChanges returns an error for the warning that the server skipped changes, or

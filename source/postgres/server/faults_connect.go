@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/findings"
 )
@@ -60,7 +61,8 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 			return faults.NewRetryableFault("the URL points to a connection pooler, not to Postgres itself", fixPooler).WithKind(faultkind.Pooler)
 		}
 	case "28P01":
-		fix := "set source.postgres.password to the role's password and restart kafkasync (or update its ${file:...}); or run: ALTER ROLE " + role + " PASSWORD '...';"
+		fix := "set source.postgres.password to the role's password and restart kafkasync (or update its ${file:...}); or run: " +
+			step.SQL("ALTER ROLE "+role+" PASSWORD '...';")
 		if cfg.Password == "" {
 			return faults.NewRetryableFault(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix).
 				WithKind(faultkind.DatabaseLogin)
@@ -72,7 +74,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		}
 		// The server does not tell the client whether the password is wrong or expired.
 		return faults.NewRetryableFault(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
-			fix+" -- if it has expired: "+SQLToDisablePasswordExpiry(cfg.User)).WithKind(faultkind.DatabaseLogin)
+			fix+step.SQL(" -- if it has expired: "+SQLToDisablePasswordExpiry(cfg.User))).WithKind(faultkind.DatabaseLogin)
 	case "28000":
 		return authorizationFault(pg, cfg)
 	case "3D000":
@@ -112,17 +114,18 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 		}
 	case strings.Contains(pg.Message, "does not exist"):
 		fault.What = fmt.Sprintf("there is no role %s", cfg.User)
-		fault.Fix = at.createRoleSQL(cfg.User)
+		fault.WithFix(step.SQL(at.createRoleSQL(cfg.User)))
 	case strings.Contains(pg.Message, "certificate"):
 		fault.What = fmt.Sprintf("the server requires a client certificate for role %s", cfg.User)
 		fault.Fix = "set sslcert and sslkey in source.postgres.url to a certificate whose common name is the role, " +
 			"signed by a CA in the server's ssl_ca_file; or choose another authentication method in pg_hba.conf"
 	default:
 		fault.What = fmt.Sprintf("the server does not let role %s log in", cfg.User)
-		fault.Fix = "ALTER ROLE " + QuoteName(cfg.User) + " LOGIN; -- or choose another authentication method in pg_hba.conf"
+		sql := "ALTER ROLE " + QuoteName(cfg.User) + " LOGIN; -- or choose another authentication method in pg_hba.conf"
 		if !strings.Contains(pg.Message, "not permitted") {
-			fault.Fix += "; or, if there is no such role: " + at.createRoleSQL(cfg.User)
+			sql += "; or, if there is no such role: " + at.createRoleSQL(cfg.User)
 		}
+		fault.WithFix(step.SQL(sql))
 	}
 	return fault
 }

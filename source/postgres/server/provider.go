@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
@@ -110,7 +111,7 @@ type setting struct {
 
 // AdviseSetting returns the instructions to change a setting that needs no restart.
 func (f *Facts) AdviseSetting(name, value, remark string) string {
-	return f.adviseSettingChange(setting{name: name, value: value, remark: remark}).Text
+	return f.adviseSettingChange(setting{name: name, value: value, remark: remark}).Text.String()
 }
 
 // adviseSettingChange returns the instructions for the operator to change a setting on this server.
@@ -133,19 +134,19 @@ func (f *Facts) adviseSettingChange(to setting) faults.Fix {
 	case p.Name == patroni && to.name == "synchronized_standby_slots":
 		// Each Patroni member needs its own value. If the whole cluster shared one
 		// synchronized_standby_slots, a promoted standby would wait for its own slot.
-		return faults.Fix{Text: p.FormatAdvice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
+		return faults.Fix{Text: step.Prose(p.FormatAdvice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
 			"to the slots of the other members (on the primary: " +
-			QuoteText(to.value) + "), then run patronictl reload"))}
+			QuoteText(to.value) + "), then run patronictl reload")))}
 	case p.Name == patroni:
-		return faults.Fix{Text: fmt.Sprintf("patronictl edit-config --pg %s # %s", quote.ShellString(to.name+"="+to.value), join("see "+HostedDocsPath))}
+		return faults.Fix{Text: step.Command(fmt.Sprintf("patronictl edit-config --pg %s # %s", quote.ShellString(to.name+"="+to.value), join("see "+HostedDocsPath)))}
 	case to.name == "wal_level" && p.enableLogicalAdvice != "":
-		return faults.Fix{Text: p.FormatAdvice(p.enableLogicalAdvice)}
+		return faults.Fix{Text: step.Prose(p.FormatAdvice(p.enableLogicalAdvice))}
 	case p.Name != "":
-		return faults.Fix{Text: p.FormatAdvice(join("set " + assign + " " + p.settingsLocation))}
+		return faults.Fix{Text: step.Prose(p.FormatAdvice(join("set " + assign + " " + p.settingsLocation)))}
 	case slices.Contains(f.commanded, to.name):
-		return faults.Fix{Text: join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + ManagedServerNote}
+		return faults.Fix{Text: step.Prose(join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + ManagedServerNote)}
 	case f.noAlterSystem:
-		return faults.Fix{Text: join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + ManagedServerNote}
+		return faults.Fix{Text: step.Prose(join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + ManagedServerNote)}
 	}
 
 	// Use a separate line: psql -c runs two statements in one transaction, and ALTER SYSTEM cannot

@@ -34,7 +34,7 @@ func TestSettingAdvice_AvoidsAlterSystemWhereItHasNoEffect(t *testing.T) {
 			Facts{providerRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port",
 		},
 	} {
-		if got := c.facts.adviseSettingChange(setting{name: "port", value: "1"}).Text; !strings.HasPrefix(got, c.want) {
+		if got := c.facts.adviseSettingChange(setting{name: "port", value: "1"}).Text.String(); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -93,7 +94,7 @@ func (h History) Prove(slot *State, p Progress) source.Verdict {
 	}
 
 	promoted := h.Server.Timeline > at.Timeline
-	related := func(risk, fix, format string, args ...any) source.Verdict {
+	related := func(risk string, fix step.List, format string, args ...any) source.Verdict {
 		fault := server.StopFault(risk, fix, format, args...).WithKind(faultkind.NeedsRecovery)
 		return source.Verdict{Continuity: source.Related, Err: source.WrapInLostError(fault)}
 	}
@@ -102,16 +103,16 @@ func (h History) Prove(slot *State, p Progress) source.Verdict {
 
 	switch {
 	case !promoted && end < at.LSN:
-		return related("changes made after the restore point were published, but are no longer in the database", faults.NewSlot,
+		return related("changes made after the restore point were published, but are no longer in the database", step.Command(faults.NewSlot),
 			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.LSN)
 	case !promoted && slot.ConfirmedFlush > at.LSN:
-		return related(skipped, fixAdoptSlot, "the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+readBefore,
+		return related(skipped, step.Command(fixAdoptSlot), "the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+readBefore,
 			slot.Name, slot.ConfirmedFlush, at.LSN)
 	case slot.ConfirmedFlush > at.LSN:
-		return related(skipped, fixAdoptSlot, "the server was promoted to timeline %d, and its replication slot %s is at %s, "+
+		return related(skipped, step.Command(fixAdoptSlot), "the server was promoted to timeline %d, and its replication slot %s is at %s, "+
 			"beyond the pipeline's checkpoint at %s on timeline %d: "+readBefore, h.Server.Timeline, slot.Name, slot.ConfirmedFlush, at.LSN, at.Timeline)
 	case slot.ConfirmedFlush > end:
-		return related(skipped, fixAdoptSlot, "the server's history branched off from timeline %d at %s, "+
+		return related(skipped, step.Command(fixAdoptSlot), "the server's history branched off from timeline %d at %s, "+
 			"but the replication slot %s has moved past that point, to %s: "+readBefore, at.Timeline, end, slot.Name, slot.ConfirmedFlush)
 	case !promoted, h.Has(p.Published):
 		return source.Verdict{Continuity: source.Continuous, Moved: promoted}
@@ -131,23 +132,23 @@ func (h History) RequireTimeline(slot *State, at server.Position) error {
 		return systemIDMismatchFault(h.Server.System, slot, at)
 	case h.Server.Timeline < at.Timeline:
 		return server.StopFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.Timeline),
-			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+faults.NewSlot,
+			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+step.Command(faults.NewSlot),
 			"the server is on timeline %d, but the pipeline's checkpoint at %s is on timeline %d: "+
 				"the server is the old primary from before a failover, or was restored to an earlier point",
 			h.Server.Timeline, at.LSN, at.Timeline)
 	case h.Server.Timeline > at.Timeline && server.HasSQLState(h.unreadable, "58P01"):
-		return &kafkasync.Fault{
+		return new(kafkasync.Fault{
 			Class: kafkasync.Wait, Risk: "disk space on the database server, which retains all WAL meanwhile",
 			What: fmt.Sprintf("the server has no file pg_wal/%08X.history, so it cannot show that its timeline %d continues timeline %d, "+
 				"the timeline of the pipeline's checkpoint", h.Server.Timeline, h.Server.Timeline, at.Timeline),
-			Fix: "copy the file from the WAL archive or from a standby; or skip the unread changes: kafkasync recover " +
-				faults.Pipeline + " --new-slot --accept-gap",
-		}
+		}).WithFix("copy the file from the WAL archive or from a standby; or skip the unread changes: " +
+			step.Command("kafkasync recover "+faults.Pipeline+" --new-slot --accept-gap"))
 	case h.Server.Timeline > at.Timeline && h.unreadable != nil:
 		return h.unreadable
 	case h.End(at.Timeline) == 0:
 		return server.StopFault("changes made since the two timelines diverged may be lost",
-			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.Timeline, faults.NewSlot),
+			step.Prose(fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: ", at.Timeline))+
+				step.Command(faults.NewSlot),
 			"the server is on timeline %d, which does not descend from timeline %d, "+
 				"the timeline of the pipeline's checkpoint", h.Server.Timeline, at.Timeline)
 	}
@@ -162,7 +163,7 @@ func (h History) RequireRecentCopy(p Progress) error {
 		return nil
 	}
 	return server.StopFault("changes since the checkpoint are not published",
-		"point source.postgres.url at the previous server; or, to stay on this server, run: "+faults.NewSlot,
+		"point source.postgres.url at the previous server; or, to stay on this server, run: "+step.Command(faults.NewSlot),
 		"the server on timeline %d never received the WAL at %s, which the pipeline has already read: "+
 			"the server is an older copy of the database", h.Server.Timeline, p.Earlier.Encode())
 }

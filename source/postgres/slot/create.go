@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -61,7 +62,7 @@ func whySlotCreationWaits(ctx context.Context, conn *pgx.Conn, pid uint32) error
 	for _, t := range open {
 		if t.XID == xid {
 			return faults.NewRetryableFault("the replication slot cannot be created until an open transaction ends: "+t.Holder,
-				t.EndSQL())
+				step.SQL(t.EndSQL()))
 		}
 	}
 	return err
@@ -82,7 +83,7 @@ func (s *Slot) AdvancePastOpenTransactions(ctx context.Context, conn *pgx.Conn) 
 	for began := time.Now(); err == nil && len(awaited) > 0; {
 		if time.Since(began) >= blockerPollInterval {
 			report(faults.NewRetryableFault("the replication slot cannot be adopted until an open transaction ends: "+awaited[0].Holder,
-				awaited[0].EndSQL()))
+				step.SQL(awaited[0].EndSQL())))
 		}
 
 		wait.For(ctx, transactionPollInterval)

@@ -13,6 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -177,14 +178,13 @@ func (s *Slot) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *Sta
 	case errors.Is(err, pgx.ErrNoRows): // the walsender has already exited
 		return nil
 	case server.HasSQLState(err, "42501"):
-		return &kafkasync.Fault{
+		return new(kafkasync.Fault{
 			Class: kafkasync.Wait, Err: server.OneLine(err),
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s is not allowed to terminate",
 				slot.Name, slot.describeActiveWalsender(), s.role),
-			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, as a superuser, end the process now: SELECT pg_terminate_backend(%d); or wait: "+
-				"the server releases the slot within wal_sender_timeout",
-				server.QuoteName(s.role), slot.ActivePID),
-		}
+		}).WithFix(step.SQL(fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, as a superuser, end the process now: SELECT pg_terminate_backend(%d); or wait: "+
+			"the server releases the slot within wal_sender_timeout",
+			server.QuoteName(s.role), slot.ActivePID)))
 	case err != nil:
 		return server.Classify(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.describeActiveWalsender(), slot.Name))
 	case !gone:
@@ -198,19 +198,18 @@ func (s *Slot) terminateWalsender(ctx context.Context, conn *pgx.Conn, slot *Sta
 // InUseFault returns the Fault for a slot whose reader we must not terminate. cluster is our
 // cluster ID, or "" if it does not matter.
 func (s *State) InUseFault(cluster string) *kafkasync.Fault {
-	fault := &kafkasync.Fault{
+	fault := new(kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.describeActiveWalsender()),
 		Risk: "changes that the other reader consumes are not sent to kafkasync",
-		Fix: fmt.Sprintf("-- two programs cannot share a slot. If the slot is this pipeline's, stop that program, "+
-			"and if its connection remains: SELECT pg_terminate_backend(%d);",
-			s.ActivePID),
-	}
+	}).WithFix(step.SQL(fmt.Sprintf("-- two programs cannot share a slot. If the slot is this pipeline's, stop that program, "+
+		"and if its connection remains: SELECT pg_terminate_backend(%d);",
+		s.ActivePID)))
 
 	if theirs, ok := parseApplicationName(s.Application); ok && theirs.cluster == cluster[:min(clusterIDPrefixLen, len(cluster))] {
 		fault.What += ", a process of this kafkasync cluster that may still be running the pipeline"
 		fault.Risk = ""
-		fault.Fix = fmt.Sprintf("no action is needed if another node has just taken over; otherwise give each pipeline its own slot, "+
-			"or end the process: SELECT pg_terminate_backend(%d);", s.ActivePID)
+		fault.WithFix("no action is needed if another node has just taken over; otherwise give each pipeline its own slot, " +
+			"or end the process: " + step.SQL(fmt.Sprintf("SELECT pg_terminate_backend(%d);", s.ActivePID)))
 	}
 	return fault
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -142,7 +143,7 @@ func staleSlotFault(slot *State, host string, dropErr error) kafkasync.Fault {
 	}
 	if dropErr != nil {
 		f.What = fmt.Sprintf("%s, and dropping it failed: %s", f.What, server.OneLine(dropErr))
-		f.Fix = drop
+		f.WithFix(step.SQL(drop))
 	}
 	return f
 }

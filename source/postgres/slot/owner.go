@@ -8,6 +8,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -102,14 +103,13 @@ func ForeignFault(slot *State, before string) *kafkasync.Fault {
 		rename = "set source.postgres.slot back to " + before + ", to resume without data loss"
 	}
 
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("there is already a replication slot %s%s, which this pipeline did not create", slot.Name, reader),
 		Risk:  "another program may need the slot; changes that were already read from the slot would not be published",
-		Fix: fmt.Sprintf("%s; or, if the slot is from an earlier installation of this pipeline: "+
-			"kafkasync recover %s --adopt-slot (records a gap for each table); or, if nobody needs the slot: SELECT pg_drop_replication_slot(%s);",
-			rename, faults.Pipeline, server.QuoteText(slot.Name)),
-	}
+	}).WithFix(step.Prose(rename) + "; or, if the slot is from an earlier installation of this pipeline: " +
+		step.Command("kafkasync recover "+faults.Pipeline+" --adopt-slot") + " (records a gap for each table)" +
+		"; or, if nobody needs the slot: " + step.SQL("SELECT pg_drop_replication_slot("+server.QuoteText(slot.Name)+");"))
 }
 
 // Drop drops the slot if it exists, unless it is incompatible or has another reader.

@@ -23,6 +23,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
@@ -100,7 +101,7 @@ type State struct {
 // has no statement that drops it: recover drops only the pipeline's own slot.
 func (s *Slot) RequireCompatible(slot *State) *kafkasync.Fault {
 	var what string
-	fix := server.FixOtherSlot
+	fix := step.Prose(server.FixOtherSlot)
 
 	switch {
 	case slot.Plugin == "":
@@ -108,14 +109,15 @@ func (s *Slot) RequireCompatible(slot *State) *kafkasync.Fault {
 	case slot.Database != s.database:
 		what = "belongs to database " + slot.Database + ", not to " + s.database
 		fix = "if this pipeline has read the slot, restore the database in source.postgres.url; or, if the databases have swapped names, " +
-			"replace the slot: kafkasync recover " + faults.Pipeline + " --new-slot\nif the slot is another installation's, " + fix
+			"replace the slot: " + step.Command("kafkasync recover "+faults.Pipeline+" --new-slot") +
+			"\nif the slot is another installation's, " + fix
 	case slot.Plugin != "pgoutput":
 		what = "uses the output plugin " + slot.Plugin + ", but kafkasync requires pgoutput"
 	default:
 		return nil
 	}
 
-	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: fix}
+	return new(kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what}).WithFix(fix)
 }
 
 // RequireTwoPhaseDisabled rejects a two_phase slot, which sends prepared transactions even to a
@@ -124,10 +126,9 @@ func (s *State) RequireTwoPhaseDisabled() *kafkasync.Fault {
 	if !s.TwoPhase {
 		return nil
 	}
-	return &kafkasync.Fault{
+	return new(kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the replication slot " + s.Name + " has two_phase enabled, so it sends transactions that may still be rolled back",
-		Fix: server.FixOtherSlot + "; or, if nobody needs the slot: SELECT pg_drop_replication_slot(" + server.QuoteText(s.Name) + ");",
-	}
+	}).WithFix(server.FixOtherSlot + "; or, if nobody needs the slot: " + step.SQL("SELECT pg_drop_replication_slot("+server.QuoteText(s.Name)+");"))
 }
 
 // slotSQL describes a slot. Columns that only newer Postgres versions have are read through JSON,
@@ -196,7 +197,7 @@ func (s *Slot) RequireUsable(slot *State) error {
 // RequireNotInvalidated rejects a slot that was invalidated.
 func (s *State) RequireNotInvalidated() error {
 	if why := s.WhyUnreadable(); why != "" {
-		fault := server.StopFault(server.RiskSlotGone, faults.NewSlot, "the replication slot %s was invalidated: %s", s.Name, why)
+		fault := server.StopFault(server.RiskSlotGone, step.Command(faults.NewSlot), "the replication slot %s was invalidated: %s", s.Name, why)
 		return &source.LostError{
 			Err:      fault.WithKind(faultkind.NeedsRecovery),
 			Overflow: s.WALStatus == "lost" && !s.Conflicting, Final: true,
@@ -208,12 +209,12 @@ func (s *State) RequireNotInvalidated() error {
 // missingSlotAdvice returns the advice for a missing slot. The advice lists the inactive slots: if
 // the slot name in the config file was changed, the pipeline's previous slot is among them and
 // still has all changes.
-func missingSlotAdvice(inactive []string) string {
+func missingSlotAdvice(inactive []string) step.List {
 	if len(inactive) == 0 {
-		return faults.NewSlot
+		return step.Command(faults.NewSlot)
 	}
-	return fmt.Sprintf("if source.postgres.slot was changed, restore its previous value to resume without data loss (inactive slots: %s); "+
-		"otherwise run: %s", strings.Join(inactive, ", "), faults.NewSlot)
+	return step.Prose(fmt.Sprintf("if source.postgres.slot was changed, restore its previous value to resume without data loss (inactive slots: %s); "+
+		"otherwise run: ", strings.Join(inactive, ", "))) + step.Command(faults.NewSlot)
 }
 
 // MissingFault returns the Fault for a slot that is missing although the pipeline has a
@@ -221,7 +222,7 @@ func missingSlotAdvice(inactive []string) string {
 // now names a different slot while the previous one still has all changes. before is the previous
 // slot's name, or "" if unknown.
 func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Position, before string) error {
-	fault := server.StopFault(server.RiskSlotGone, faults.NewSlot, "the replication slot %s no longer exists", s.Name)
+	fault := server.StopFault(server.RiskSlotGone, step.Command(faults.NewSlot), "the replication slot %s no longer exists", s.Name)
 	if at.Timeline == 0 {
 		return fault.WithKind(faultkind.NeedsRecovery)
 	}
@@ -241,7 +242,7 @@ func (s *Slot) MissingFault(ctx context.Context, conn *pgx.Conn, at server.Posit
 	if before != "" {
 		inactive = slices.DeleteFunc(inactive, func(name string) bool { return name != before })
 	}
-	fault.Fix = missingSlotAdvice(inactive)
+	fault.WithFix(missingSlotAdvice(inactive))
 
 	if id.Timeline != at.Timeline {
 		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+

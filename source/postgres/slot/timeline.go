@@ -9,6 +9,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -65,13 +66,13 @@ func systemIDMismatchFault(system string, slot *State, at server.Position) error
 // checkpoint's. slot is the pipeline's slot on that server, or nil. Since Postgres 17, pg_upgrade
 // copies slots to the new server, which has a new identifier. Such a slot starts before the first
 // write there, so dropping it would lose every change since the upgrade.
-func systemIDMismatchAdvice(slot *State) string {
+func systemIDMismatchAdvice(slot *State) step.List {
 	const before = "if the URL is wrong, point source.postgres.url at the previous server; if "
 	if slot != nil {
-		return before + "this server replaces it, as after pg_upgrade, run: " + fixAdoptSlot +
+		return before + "this server replaces it, as after pg_upgrade, run: " + step.Command(fixAdoptSlot) +
 			"; --nothing-missed avoids that, if you have followed docs/operations/database-upgrade.md"
 	}
-	return before + "this server replaces the previous one, run: " + faults.NewSlot
+	return before + "this server replaces the previous one, run: " + step.Command(faults.NewSlot)
 }
 
 // queryTimelineHistory returns the ancestors of the server's timeline.

@@ -8,6 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -26,9 +27,9 @@ func TestFix_FitsTheBroker(t *testing.T) {
 func TestUncapturedTables_GroupByKindWhateverTheWording(t *testing.T) {
 	var p api.Pipeline
 	for _, fault := range []kafkasync.Fault{
-		{Subject: "a", Kind: faultkind.Unlogged, What: "some words", Fix: "skip it", FixToPublish: "log it"},
+		*new(kafkasync.Fault{Subject: "a", Kind: faultkind.Unlogged, What: "some words"}).WithFix("skip it" + step.Instead(", or ") + "log it"),
 		{Subject: "b", Kind: faultkind.NoKey, What: "some words", Fix: "add a key"},
-		{Subject: "c", Kind: faultkind.Unlogged, What: "other words", Fix: "leave it out", FixToPublish: "log it"},
+		*new(kafkasync.Fault{Subject: "c", Kind: faultkind.Unlogged, What: "other words"}).WithFix("omit it" + step.Instead("; ") + "log it"),
 	} {
 		p.Uncaptured = append(p.Uncaptured, api.NewUncapturedTable(fault.Subject, &fault))
 	}

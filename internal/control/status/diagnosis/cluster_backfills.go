@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
@@ -65,7 +66,7 @@ func describeBackfillErrors(group []*api.Backfill) api.Condition {
 
 	c := newCondition(api.PartPipeline, b.Pipeline, kind, fmt.Sprintf("Backfill %d of %s %s", b.ID, b.Table, does), texts[at])
 	c.Affects = "the backfill of " + b.Table
-	c.Fix = human.Join("\n", joinFixes(fixesOf(texts)), formatDismissCommands(group))
+	c.SetFix(step.Join("\n", joinFixes(fixesOf(texts)), formatDismissCommands(group)))
 	if len(group) == 1 {
 		return c
 	}
@@ -82,11 +83,11 @@ func describeBackfillErrors(group []*api.Backfill) api.Condition {
 // formatDismissCommands returns the CLI commands that dismiss the failed backfills in
 // the list. It returns "" if none has failed. A backfill that has an error but will retry does not
 // count as failed.
-func formatDismissCommands(all []*api.Backfill) string {
-	var commands []string
+func formatDismissCommands(all []*api.Backfill) step.List {
+	var commands []step.List
 	for _, b := range all {
 		if b.State == "failed" && b.Table != "" { // a backfill without a table could not be decoded
-			commands = append(commands, api.ChangeBackfillState{ID: b.ID, Do: "cancel"}.CommandLine())
+			commands = append(commands, step.Command(api.ChangeBackfillState{ID: b.ID, Do: "cancel"}.CommandLine()))
 		}
 	}
 	if len(commands) == 0 {
@@ -112,8 +113,7 @@ func unrepairedGaps(s *api.Status) (found []api.Condition) {
 		ranges := formatGapRanges(slicesx.Map(gaps, func(g *api.Gap) api.Gap { return *g }), len(tables) > 1)
 		found = append(found, newCondition(api.PartPipeline, first.Pipeline, condition.Gap, "Changes to "+what+" were not published", condition.Text{
 			Detail: first.Cause + " (" + ranges + ")",
-			Fix:    joinFixes(slicesx.Map(gaps, func(g *api.Gap) string { return g.Fix })),
-		}))
+		}.WithFix(joinFixes(slicesx.Map(gaps, func(g *api.Gap) step.List { return step.Of(g.Fix, g.Steps) })))))
 	}
 	return found
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
@@ -33,15 +34,15 @@ func idleConsumers(s *api.Status) (found []api.Condition) {
 func describeIdleness(c *api.Consumer) (title string, text condition.Text) {
 	behind := human.Pluralize(int(c.Lag), "message")
 	if !c.Running {
-		text.Fix = "start the consumer\nif the consumer is no longer needed, delete its consumer group, and run: " +
-			api.ForgetConsumer{Group: c.Group}.CommandLine()
+		text.SetFix("start the consumer\nif the consumer is no longer needed, delete its consumer group, and run: " +
+			step.Command(api.ForgetConsumer{Group: c.Group}.CommandLine()))
 		return fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, behind), text
 	}
 
 	idle := human.Seconds(c.IdleSeconds)
 	title = fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind", c.Group, idle, behind)
-	text.Fix = "check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\n" +
-		"to see the partitions: " + quote.Kafkasync("consumer lag", c.Group).String()
+	text.SetFix("check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\n" +
+		"to see the partitions: " + step.Command(quote.Kafkasync("consumer lag", c.Group).String()))
 
 	m := c.Stalled
 	if m == nil {
@@ -66,7 +67,7 @@ func describeIdleness(c *api.Consumer) (title string, text condition.Text) {
 
 	skip := quote.Kafkasync("consumer skip", c.Group).WithFlag("--topic", m.Topic).
 		WithFlag("--partition", strconv.Itoa(int(m.Partition))).WithFlag("--offset", strconv.FormatInt(m.Offset, 10))
-	text.Fix += "\nif the message's row may stay stale, stop the consumer, and run: " + skip.String()
+	text.SetFix(text.FixSteps() + "\nif the message's row may stay stale, stop the consumer, and run: " + step.Command(skip.String()))
 	return title, text
 }
 
@@ -76,8 +77,8 @@ func expiredConsumers(s *api.Status) (found []api.Condition) {
 			continue
 		}
 
-		rebuild := quote.Kafkasync("consumer rebuild", c.Group).String()
-		forget := api.ForgetConsumer{Group: c.Group}.CommandLine()
+		rebuild := step.Command(quote.Kafkasync("consumer rebuild", c.Group).String())
+		forget := step.Command(api.ForgetConsumer{Group: c.Group}.CommandLine())
 		hasOffsets := slices.ContainsFunc(s.Consumers, func(other api.Consumer) bool { return other.Group == c.Group })
 
 		title, text := describeLoss(&c, hasOffsets)
@@ -87,13 +88,13 @@ func expiredConsumers(s *api.Status) (found []api.Condition) {
 
 		if c.Returned {
 			text.Risk = "its copy of the changed rows stays stale"
-			text.Fix = "resend its rows: " + rebuild + "\nif the consumer needs no resend: " + forget
+			text.SetFix("resend its rows: " + rebuild + "\nif the consumer needs no resend: " + forget)
 		} else {
-			text.Fix += ", and then resend its rows: " + rebuild + "\nif the consumer is no longer needed"
+			fix := text.FixSteps() + ", and then resend its rows: " + rebuild + "\nif the consumer is no longer needed"
 			if hasOffsets {
-				text.Fix += " for these topics"
+				fix += " for these topics"
 			}
-			text.Fix += ": " + forget
+			text.SetFix(fix + ": " + forget)
 		}
 
 		found = append(found, newCondition(api.PartConsumer, c.Group, condition.Expired, title, text))
@@ -111,7 +112,7 @@ func describeLoss(c *api.ExpiredConsumer, hasOffsets bool) (title string, text c
 
 	missed := "Consumer " + c.Group + " may have missed changes: "
 	command := quote.Kafkasync("consumer reset", c.Group).WithFlag("--to", "earliest").WithFlagIf(true, "--yes")
-	reset := "stop the consumer, and run: " + command.String() + "\nstart it again"
+	reset := "stop the consumer, and run: " + step.Command(command.String()) + "\nstart it again"
 	text = condition.Text{
 		Detail: "they expire after offsets.retention.minutes",
 		Risk:   "the consumer will start as a new one, and may skip changes",
@@ -123,7 +124,7 @@ func describeLoss(c *api.ExpiredConsumer, hasOffsets bool) (title string, text c
 		title = missed + "Kafka has deleted unread messages of " + topics
 		text.Detail = "a topic keeps messages only within its retention.ms and retention.bytes"
 		text.Risk = "its copy of the changed rows stays stale"
-		text.Fix = reset
+		text.SetFix(reset)
 	case c.Cause == api.BeginningDeleted:
 		title = "Consumer " + c.Group + " lacks old rows: it has started after Kafka had deleted the first messages of " + topics
 		text.Detail = "its rows are resent automatically once it runs"
@@ -156,9 +157,8 @@ func uncheckedConsumers(s *api.Status, now time.Time) (found []api.Condition) {
 		title := "Kafka no longer allows kafkasync to describe the consumer group " + group
 		found = append(found, newCondition(api.PartConsumer, group, condition.Denied, title, condition.Text{
 			Risk: risk,
-			Fix: "grant kafkasync's Kafka user the operation Describe on that group\n" +
-				"if the consumer needs no monitoring: " + api.ForgetConsumer{Group: group}.CommandLine(),
-		}))
+		}.WithFix("grant kafkasync's Kafka user the operation Describe on that group\n"+
+			"if the consumer needs no monitoring: "+step.Command(api.ForgetConsumer{Group: group}.CommandLine()))))
 	}
 
 	if u.Since.IsZero() || now.Sub(u.Since) < maxUnchecked {

@@ -6,6 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
@@ -37,9 +38,8 @@ func delayTrouble(s *api.Status) (found []api.Condition) {
 				"because Kafka had already deleted the original messages"
 			found = append(found, newCondition(api.PartDelay, delay, condition.LostDelays, title, condition.Text{
 				Detail: "affected topics: " + human.ListUpTo(d.TopicsWithLosses(), 3),
-				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\n" +
-					"then clear this warning: " + api.Acknowledge{}.CommandLine(),
-			}))
+			}.WithFix("resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\n"+
+				"then clear this warning: "+step.Command(api.Acknowledge{}.CommandLine()))))
 		}
 	}
 	return found

@@ -6,6 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 )
 
@@ -29,8 +30,8 @@ func describeOpenRows(group string, letters *api.DeadLetters) api.Condition {
 	command := func(name string) quote.Command {
 		return quote.Kafkasync(name, letters.Topic).WithFlag("--consumer", group)
 	}
-	redrive := command("dlq redrive").WithFlagIf(letters.More, "--all").WithFlagIf(true, "--yes").String()
-	discard := command("dlq discard").WithFlagIf(true, "--yes").String()
+	redrive := step.Command(command("dlq redrive").WithFlagIf(letters.More, "--all").WithFlagIf(true, "--yes").String())
+	discard := step.Command(command("dlq discard").WithFlagIf(true, "--yes").String())
 
 	rows := human.Pluralize(letters.Open, "row")
 	ending := "if the rows may stay stale: " + discard
@@ -41,11 +42,10 @@ func describeOpenRows(group string, letters *api.DeadLetters) api.Condition {
 
 	text := condition.Text{
 		Risk: "its copy of these rows is stale",
-		Fix: "to see the rows and their errors: " + command("dlq list").String() + "\n" +
-			"remove the cause, and then send them again: " + redrive + "\n" + ending,
-	}
+	}.WithFix("to see the rows and their errors: " + step.Command(command("dlq list").String()) + "\n" +
+		"remove the cause, and then send them again: " + redrive + "\n" + ending)
 	if letters.ConsumerDenied {
-		text.Fix += "\ngrant the consumer's Kafka user the operation Read on the topic " + letters.Topic + ", or it cannot close a row that succeeds"
+		text.SetFix(text.FixSteps() + step.Prose("\ngrant the consumer's Kafka user the operation Read on the topic "+letters.Topic+", or it cannot close a row that succeeds"))
 	}
 
 	c := newCondition(api.PartConsumer, group, condition.DeadLetters, fmt.Sprintf("Consumer %s has open dead letters for %s", group, rows), text)

@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
@@ -27,8 +28,7 @@ func missingTables(s *api.Status) (found []api.Condition) {
 		if p.State == "streaming" && len(p.Tables)+len(p.Uncaptured) == 0 {
 			found = append(found, newCondition(api.PartPipeline, p.Name, condition.NoTables, "Pipeline "+p.Name+" publishes nothing", condition.Text{
 				Detail: "no table matches the pipeline's table rules, or the database user lacks the privileges to see the tables",
-				Fix:    "kafkasync check",
-			}))
+			}.WithFix(step.Command("kafkasync check"))))
 		}
 		found = append(found, uncapturedTables(p, s.Stores)...)
 	}
@@ -47,7 +47,7 @@ func uncapturedTables(p *api.Pipeline, stores []api.Store) (found []api.Conditio
 
 	for i, group := range groups {
 		c := describeUncaptured(p.Name, group)
-		c.Fix = fixes[i]
+		c.SetFix(fixes[i])
 
 		c.Stores = affectedStores(p.Name, group, stores)
 		if len(c.Stores) > 0 {
@@ -91,10 +91,10 @@ func causeOfUncaptured(u *api.UncapturedTable) (condition.Text, bool) {
 }
 
 func fixesOfUncaptured(group []*api.UncapturedTable) faults.Cause {
-	fixes := make([]faults.Fix, len(group))
+	fixes := make([]step.List, len(group))
 	for i, u := range group {
 		if u.Fault != nil {
-			fixes[i] = faults.Fix{Text: u.Fault.Fix, ToPublish: u.Fault.FixToPublish}
+			fixes[i] = u.Fault.FixSteps()
 		}
 	}
 	return faults.Cause{Tables: tablesOf(group), Fixes: fixes, MaxFixes: faults.MaxPasted}
@@ -126,8 +126,8 @@ func firstWithFix(texts []condition.Text) int {
 	return max(0, slices.IndexFunc(texts, func(t condition.Text) bool { return t.Fix != "" }))
 }
 
-func fixesOf(texts []condition.Text) []string {
-	return slicesx.Map(texts, func(t condition.Text) string { return t.Fix })
+func fixesOf(texts []condition.Text) []step.List {
+	return slicesx.Map(texts, func(t condition.Text) step.List { return t.FixSteps() })
 }
 
-func joinFixes(fixes []string) string { return faults.JoinFixes(fixes, maxFixes, moreFixes) }
+func joinFixes(fixes []step.List) step.List { return faults.JoinFixes(fixes, maxFixes, moreFixes) }

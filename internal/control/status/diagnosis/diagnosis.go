@@ -74,7 +74,7 @@ func unblockReindex(all condition.Set) {
 
 	for i := range all {
 		if c := &all[i]; awaitsReindex(c) {
-			c.Fix = "the reindex cannot finish by itself\n" + obstacle.Fix
+			c.SetFix("the reindex cannot finish by itself\n" + obstacle.FixSteps())
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -17,21 +18,21 @@ import (
 // lostData reports a loss in the live generation, or in one that has no successor yet.
 func lostData(f *Facts) condition.Set {
 	gen := f.Record.NewestGeneration()
-	rebuild := "kafkasync store rebuild " + f.Store.Name
+	rebuild := step.Command("kafkasync store rebuild " + f.Store.Name)
 
 	var text condition.Text
 	switch live := f.Record.Live; {
 	case gen != nil && gen.HasLostData() && !gen.Alternated.IsZero():
 		text.What = "the target's address alternates between servers that accept writes, and some lack the store's documents"
 		text.Risk = "applications get stale or missing documents"
-		text.Fix = fmt.Sprintf("use an address that leads to one server; the store reindexes once the address has not moved for %s. "+
-			"To reindex now: %s", gen.EarliestReindexTime().Sub(gen.Alternated), rebuild)
+		text.SetFix(step.Prose(fmt.Sprintf("use an address that leads to one server; the store reindexes once the address has not moved for %s. "+
+			"To reindex now: ", gen.EarliestReindexTime().Sub(gen.Alternated))) + rebuild)
 
 	case gen != nil && gen.HasLostData():
 		text.What = gen.Outdated + "; this has happened before, so the next reindex is delayed until " +
 			gen.EarliestReindexTime().Format("15:04:05 MST")
-		text.Fix = "find out what deletes the documents, and check that all store processes always reach the same server. " +
-			"To reindex now: " + rebuild
+		text.SetFix("find out what deletes the documents, and check that all store processes always reach the same server. " +
+			"To reindex now: " + rebuild)
 
 	case live != nil && live.HasLostData():
 		gen = live
@@ -89,8 +90,7 @@ func rejectedIn(s *api.Store, gen *record.Generation, reindex bool) condition.Se
 	text := condition.Text{
 		What: "it has rejected " + count,
 		Risk: "these documents are missing or stale",
-		Fix:  "correct the table rows" + causes + "\nthen: " + api.ManageStore{Store: s.Name, Do: "retry"}.CommandLine(),
-	}
+	}.WithFix(step.Prose("correct the table rows"+causes+"\nthen: ") + step.Command(api.ManageStore{Store: s.Name, Do: "retry"}.CommandLine()))
 	if reindex {
 		text.What += " in its reindex"
 		text.Risk = "the new index lacks these documents"
@@ -118,7 +118,7 @@ func failingTenants(f *Facts) (all condition.Set) {
 		if next := f.Record.Next; next != nil && next.Definition.Query != gen.Definition.Query {
 			what = "the previous query fails for"
 			cause.Reason = faultkind.AwaitsReindex
-			cause.Fix = record.FixReindexing
+			cause.SetFix(record.FixReindexing)
 		}
 
 		all = append(all, f.ofTenants(condition.FailingTenants, gen, gen.Tenants.Failing, what, &cause))

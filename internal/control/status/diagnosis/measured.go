@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -40,16 +41,16 @@ func damage(s *api.Store) condition.Set {
 	switch d.State {
 	case api.DamageRepairing:
 		text.Risk += " until the running pass has restored them"
-		text.Fix = findCause + "\nto speed up the repair, and wait for it: " + StrictWait(s)
+		text.SetFix(findCause + "\nto speed up the repair, and wait for it: " + step.Command(StrictWait(s)))
 	case api.DamageWaiting:
 		text.Risk += "; documents have gone missing repeatedly, so the next repair starts at " + d.RepairAt.UTC().Format("15:04:05 MST")
-		text.Fix = findCause + "\nto repair now: " + StrictWait(s)
+		text.SetFix(findCause + "\nto repair now: " + step.Command(StrictWait(s)))
 	case api.DamageUnrepairable:
 		effect = condition.Stale
 		text.Detail += "; the target accepts them, but does not keep them"
 		text.Risk += ", and no repair can restore them"
-		text.Fix = "check whether an ingest pipeline or a trigger drops the documents; if that is intended, exclude them in the store's query\n" +
-			"otherwise correct the target, and then: kafkasync store verify " + s.Name + " --repair"
+		text.SetFix("check whether an ingest pipeline or a trigger drops the documents; if that is intended, exclude them in the store's query\n" +
+			"otherwise correct the target, and then: " + step.Command("kafkasync store verify "+s.Name+" --repair"))
 	}
 
 	return found(condition.Damage, effect, s.Generation, text)
@@ -97,13 +98,12 @@ func differs(s *api.Store) condition.Set {
 		What:    "it differs from its query",
 		Detail:  v.Summary(),
 		RowData: "examples: " + human.ListUpTo(v.Examples, len(v.Examples)),
-		Fix:     api.ManageStore{Store: s.Name, Do: "verify", Repair: true}.CommandLine(),
-	}
+	}.WithFix(step.Command(api.ManageStore{Store: s.Name, Do: "verify", Repair: true}.CommandLine()))
 	if record.HoldSweep.Withholds(v.Checked+v.Extra, v.Checked) {
-		text.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + text.Fix
+		text.SetFix("check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + text.FixSteps())
 	}
 	if s.Verification.IsRunning() && s.Verification.Repair {
-		text.Fix = "wait: the repair is running"
+		text.SetFix("wait: the repair is running")
 	}
 
 	return found(condition.Differs, condition.Warns, s.Generation, text)

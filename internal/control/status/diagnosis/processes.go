@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -46,7 +47,7 @@ func (f *Facts) accept(c condition.Condition, reporter *record.Report) condition
 	}
 
 	if f.Embedded && c.Reason == faultkind.KafkaUnreachable {
-		c.Fix = "check the node's log for errors of the embedded broker; if the problem persists, restart the node"
+		c.SetFix("check the node's log for errors of the embedded broker; if the problem persists, restart the node")
 	}
 	return condition.Set{c}
 }
@@ -61,15 +62,13 @@ func absentProcesses(f *Facts) condition.Set {
 	case f.InvalidConfig:
 		return found(condition.InvalidConfig, condition.Blocks, "", condition.Text{
 			What: "the stores section of the config file has an error",
-			Fix:  "kafkasync check # shows the error",
-		})
+		}.WithFix(step.Command("kafkasync check # shows the error")))
 	case !f.HeardFromAll:
 		return nil
 	case !f.InConfig:
 		return found(condition.Removed, condition.Blocks, "", condition.Text{
 			What: "the store is no longer in the config file, so its documents are not updated",
-			Fix:  "add the store to the config file again; or, if the store is no longer needed: kafkasync store drop " + f.Store.Name,
-		})
+		}.WithFix("add the store to the config file again; or, if the store is no longer needed: "+step.Command("kafkasync store drop "+f.Store.Name)))
 	}
 
 	fix := "run 'kafkasync stores'; if that process is already running, check its log"
@@ -88,8 +87,7 @@ func paused(f *Facts) condition.Set {
 	return found(condition.Paused, condition.Blocks, "", condition.Text{
 		What: "an operator paused the store at " + f.Record.Paused.Format(time.DateTime+" MST"),
 		Risk: f.PauseRisk,
-		Fix:  api.ResumeStoreCommand(f.Store.Name),
-	})
+	}.WithFix(step.Command(api.ResumeStoreCommand(f.Store.Name))))
 }
 
 func differentConfigs(f *Facts) condition.Set {

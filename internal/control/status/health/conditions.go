@@ -121,6 +121,7 @@ func problemFromText(t *condition.Text, who string) Problem {
 		Redacted: t.Redacted,
 		Risk:     t.Risk,
 		Fix:      t.Fix,
+		Steps:    t.Steps,
 		who:      who,
 		cause:    cause,
 	}

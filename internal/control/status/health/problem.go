@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/lib/timex"
 )
 
@@ -21,6 +22,7 @@ type Problem struct {
 	Tables  []string           // the tables with this cause, if there are several
 	Risk    string             // which data may be lost; "" if none
 	Fix     string             // what to do; "" if unknown
+	Steps   step.List          // see kafkasync.Fault.Steps
 	Buttons []StatusPageButton // the commands of Fix that the status page can send
 
 	// IDs identify the problem from one status to the next, whatever its wording: one for each
@@ -77,7 +79,9 @@ func mergeByCause(all []Problem) (joined []Problem) {
 
 		first.Detail = cmp.Or(first.Detail, p.Detail)
 		first.Buttons = append(first.Buttons, p.Buttons...)
-		first.Fix = appendIfMissing(first.Fix, "\n", p.Fix)
+		if appendIfMissing(first.Fix, "\n", p.Fix) != first.Fix {
+			first.Fix, first.Steps = step.Join("\n", step.Of(first.Fix, first.Steps), step.Of(p.Fix, p.Steps)).Fields()
+		}
 		first.mergeRisk(&p)
 	}
 	return joined
