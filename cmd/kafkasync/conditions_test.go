@@ -68,7 +68,7 @@ func checkPrinted(out string, s *api.Store) (problem string) {
 
 	var want []string
 	for _, c := range order {
-		headline := c.HeadlineOf("Store " + s.Name)
+		headline := "Store " + s.Name + c.AfterName()
 		if c.Stops() {
 			headline = "Store " + s.Name + " is waiting: " + c.What
 		}

@@ -2,7 +2,6 @@ package api
 
 import (
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/human"
@@ -20,10 +19,13 @@ type Event struct {
 	// names the first few.
 	OtherStores []string `json:"other_stores,omitempty"`
 	Text        string   `json:"text"` // one sentence, without a full stop
+	// AfterStore is the part of Text between the name of Store and that of the other stores. It is
+	// set for the events that stores can share.
+	AfterStore string `json:"after_store,omitempty"`
 	// Detail is absent without a token. Like Text, it quotes no row data.
 	Detail string `json:"detail,omitempty"`
-	// ForVisitors is the Text of a problem as a request without a token gets it. It is stored, but
-	// no response has it.
+	// ForVisitors is a problem's AfterStore, or else its Text, as a request without a token gets it.
+	// It is stored, but no response has it.
 	ForVisitors string `json:"for_visitors,omitempty"`
 }
 
@@ -35,9 +37,20 @@ func (e *Event) ConcernsStore(name string) bool {
 // StoreSubject returns the words with which a sentence about a store begins.
 func StoreSubject(name string) string { return "Store " + name }
 
-// TextAbout returns the text with the name of another store in place of the event's own.
-func (e *Event) TextAbout(store string) string {
-	return strings.Replace(e.Text, StoreSubject(e.Store), StoreSubject(store), 1)
+// ResolvedPrefix begins the text of an EventResolved.
+const ResolvedPrefix = "Resolved: "
+
+// NameStores derives Text from the event's stores and AfterStore, if that is set.
+func (e *Event) NameStores() {
+	if e.AfterStore == "" {
+		return
+	}
+
+	e.Text = StoreSubject(e.Store) + e.AfterStore
+	if e.Kind == EventResolved {
+		e.Text = ResolvedPrefix + e.Text
+	}
+	e.Text += e.Likewise()
 }
 
 // Likewise returns the end of an event's text, which names its other stores; "" if there are none.
@@ -53,17 +66,10 @@ func EventsOfStore(all []Event, name string) []Event {
 	own := slicesx.Filter(all, func(e Event) bool { return e.ConcernsStore(name) })
 
 	for i := range own {
-		e := &own[i]
-		if e.Store == name {
-			continue
-		}
-
-		text, namesOthers := strings.CutSuffix(e.TextAbout(name), e.Likewise())
-		e.Text = text
-		e.OtherStores = append([]string{e.Store}, slicesx.Without(e.OtherStores, name)...)
-		e.Store = name
-		if namesOthers { // a hidden text does not
-			e.Text += e.Likewise()
+		if e := &own[i]; e.Store != name && e.AfterStore != "" {
+			e.OtherStores = append([]string{e.Store}, slicesx.Without(e.OtherStores, name)...)
+			e.Store = name
+			e.NameStores()
 		}
 	}
 	return own

@@ -68,7 +68,8 @@ func loadsOf(stores []api.Store) (all []fact) {
 			stage, does = "reindexing", "began a reindex, because "+s.Loading.Why
 		}
 
-		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, Text: api.StoreSubject(s.Name) + " " + does}
+		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, AfterStore: " " + does}
+		e.NameStores()
 		all = append(all, newFact("load/"+s.Name+"/"+s.Generation+"/"+stage, e))
 	}
 	return all

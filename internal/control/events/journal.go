@@ -158,7 +158,8 @@ func (j *journal) addOrMerge(e entry) {
 		if e.Store != "" && first.ConcernsStore(e.Store) {
 			break // a store's events stay in their order
 		}
-		if first.Kind != e.Kind || e.Time.Sub(first.Time).Abs() > mergeWithin || first.TextAbout(e.Store) != e.Text {
+		saysTheSame := cmp.Or(first.AfterStore, first.Text) == cmp.Or(e.AfterStore, e.Text)
+		if first.Kind != e.Kind || e.Time.Sub(first.Time).Abs() > mergeWithin || !saysTheSame {
 			continue
 		}
 		if j.hasActionBetween(first.Time, e.Time) {
@@ -237,9 +238,6 @@ func (j *journal) events() []api.Event {
 	for i := range j.Entries {
 		e := j.Entries[i].Event
 		e.Text += e.Likewise()
-		if e.ForVisitors != "" {
-			e.ForVisitors += e.Likewise()
-		}
 		all[i] = e
 	}
 	return all

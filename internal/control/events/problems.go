@@ -1,6 +1,7 @@
 package events
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -20,10 +21,10 @@ func problemsOf(status *api.Status, now time.Time) (all []fact) {
 		}
 	}
 
-	public := health.Headlines(status.WithTexts((*condition.Condition).ForVisitor))
+	public := health.ProblemsByID(status.WithTexts((*condition.Condition).ForVisitor))
 	for _, p := range health.UnmergedProblems(status.WithTexts((*condition.Condition).WithoutRowData)) {
 		for _, id := range p.IDs {
-			f := newProblem(id, &p, public[id])
+			f := newProblem(id, &p, new(public[id]))
 			if p.Listed != "" && p.Since.Before(now) { // a timeout is older than its first report
 				f.event.Time = asStored(p.Since)
 			}
@@ -40,14 +41,18 @@ func problemsOf(status *api.Status, now time.Time) (all []fact) {
 	return all
 }
 
-func newProblem(id string, p *health.Problem, forVisitors string) fact {
+func newProblem(id string, p, forVisitors *health.Problem) fact {
 	pipeline, store := health.SubjectOf(id)
 	e := api.Event{Kind: api.EventProblem, Pipeline: pipeline, Store: store, Text: tidy(p.What), Detail: tidy(p.Detail)}
-	e.ForVisitors = tidy(forVisitors)
+	e.AfterStore = tidy(p.AfterStore)
+	e.ForVisitors = tidy(cmp.Or(forVisitors.AfterStore, forVisitors.What))
 
-	const resolved = "Resolved: "
-	f := newFact(id, e).endingWith(api.EventResolved, resolved+e.Text)
-	f.end.ForVisitors = resolved + e.ForVisitors
+	f := newFact(id, e).endingWith(api.EventResolved, api.ResolvedPrefix+e.Text)
+	f.end.AfterStore = e.AfterStore
+	f.end.ForVisitors = e.ForVisitors
+	if e.AfterStore == "" {
+		f.end.ForVisitors = api.ResolvedPrefix + e.ForVisitors
+	}
 	return f
 }
 
@@ -66,7 +71,7 @@ func damageOf(stores []api.Store, known *journal) (all []fact) {
 		if _, seen := known.Open[key]; !seen {
 			c := condition.Condition{Kind: condition.Damage, Effect: condition.Warns, Text: diagnosis.DamageText()}
 			p := health.ProblemOf(s, &c)
-			problem := newProblem(p.IDs[0], &p, p.What)
+			problem := newProblem(p.IDs[0], &p, &p)
 			problem.event.Time = s.DamagedAt
 			all = append(all, problem)
 		}

@@ -206,9 +206,9 @@ func TestRecorder_KeepsHeadlineForVisitors(t *testing.T) {
 		w.setStore(api.Store{Name: "search"})
 		w.advance(time.Minute)
 
-		const want = "Store search is waiting: Kafka is unreachable"
+		const want = " is waiting: Kafka is unreachable"
 		got := slices.Concat(w.eventsOfKind(api.EventProblem), w.eventsOfKind(api.EventResolved))
-		if len(got) != 2 || got[0].ForVisitors != want || got[1].ForVisitors != "Resolved: "+want {
+		if len(got) != 2 || got[0].ForVisitors != want || got[1].ForVisitors != want {
 			t.Errorf("got %+v, want the start and the end of %q", got, want)
 		}
 	})

@@ -2,12 +2,17 @@ package web_test
 
 import (
 	"fmt"
+	"net/http"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/web"
 )
 
 func TestPages_ShowTheNewestEventsFirst(t *testing.T) {
@@ -41,5 +46,18 @@ func TestPages_ShowTheNewestEventsFirst(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Errorf("%s: got the events %v, want %v", path, got, want)
 		}
+	}
+}
+
+func TestEventsWithoutToken_NameTheStoresOfASharedProblem(t *testing.T) {
+	r := &reporter{events: []api.Event{{
+		Kind: api.EventResolved, Store: "a", OtherStores: []string{"b"},
+		AfterStore: " is waiting: no row 7", ForVisitors: " is waiting: the query fails",
+	}}}
+	url := startServer(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
+
+	const want = "Resolved: Store b is waiting: the query fails (likewise a)"
+	if got := request(t, http.MethodGet, url+"/events?store=b", "").body; !strings.Contains(got, want) || strings.Contains(got, "row 7") {
+		t.Errorf("got %s, want %q, and no row data", got, want)
 	}
 }

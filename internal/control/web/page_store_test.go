@@ -85,7 +85,7 @@ func TestStorePage_NamesItsStoreFirstInSharedEvents(t *testing.T) {
 	r := healthyStores(1)
 	r.events = []api.Event{{
 		Time: time.Now(), Kind: api.EventProblem, Store: "cache", OtherStores: []string{"products", "report"},
-		Text: "Store cache is waiting (likewise products and report)",
+		Text: "Store cache is waiting (likewise products and report)", AfterStore: " is waiting",
 	}}
 
 	const want = "Store products is waiting (likewise cache and report)"

@@ -104,9 +104,9 @@ func (l *allowList) copyStruct(to, from reflect.Value) {
 			public.Error = public.Fault.Error()
 		}
 	case *api.Status:
-		headlines := health.Headlines(public)
+		problems := health.ProblemsByID(public)
 		for i := range public.Problems {
-			public.Problems[i].Text = cmp.Or(headlines[public.Problems[i].ID], api.Hidden)
+			public.Problems[i].Text = cmp.Or(problems[public.Problems[i].ID].What, api.Hidden)
 		}
 	case *api.Store:
 		public.Query = ""
@@ -116,8 +116,13 @@ func (l *allowList) copyStruct(to, from reflect.Value) {
 	case *condition.Condition:
 		public.Text = new(from.Interface().(condition.Condition)).ForVisitor()
 	case *api.Event:
-		public.Text = l.eventText(from.Interface().(api.Event))
+		event := from.Interface().(api.Event)
+		public.Text = l.eventText(event)
 		public.Detail = ""
+		if public.AfterStore != "" {
+			public.AfterStore = cmp.Or(event.ForVisitors, ": "+api.Hidden)
+			public.NameStores()
+		}
 	}
 }
 

@@ -22,10 +22,10 @@ func (c *Condition) IsAboutItself() bool {
 		}, c.Reason)
 }
 
-// HeadlineOf returns the headline with the name of the condition's store or node.
-func (c *Condition) HeadlineOf(name string) string {
+// AfterName returns the headline as it follows the name of the condition's store or node.
+func (c *Condition) AfterName() string {
 	if c.IsAboutItself() {
-		return name + " " + strings.TrimPrefix(c.Headline(), pronoun)
+		return " " + strings.TrimPrefix(c.Headline(), pronoun)
 	}
-	return name + ": " + c.Headline()
+	return ": " + c.Headline()
 }

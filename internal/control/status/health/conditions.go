@@ -23,12 +23,12 @@ func UnmergedProblems(s *api.Status) []Problem {
 	return slices.Concat(upstream, allStoreProblems(s), others)
 }
 
-// Headlines returns the headline of each problem, by all of its IDs.
-func Headlines(s *api.Status) map[string]string {
-	all := map[string]string{}
+// ProblemsByID returns each problem by all of its IDs.
+func ProblemsByID(s *api.Status) map[string]Problem {
+	all := map[string]Problem{}
 	for _, p := range slices.Backward(UnmergedProblems(s)) { // the first one with an ID wins
 		for _, id := range append(p.IDs, p.Listed) {
-			all[id] = p.What
+			all[id] = p
 		}
 	}
 	return all
@@ -54,7 +54,7 @@ func problemOfPart(s *api.Status, c *api.Condition) Problem {
 	case c.Example != "", c.Kind == condition.Uncaptured, c.Kind == condition.RefusedSchema:
 		p.Detail = human.Join(": ", c.Example, c.Headline(), c.Details())
 	default:
-		p.What = c.HeadlineOf(c.Title)
+		p.What += c.AfterName()
 	}
 
 	switch {

@@ -33,7 +33,8 @@ type Problem struct {
 	// All conditions that stop a store share one.
 	Listed string
 
-	Redacted bool // row data was removed from Detail
+	AfterStore string // the rest of What, if that begins with a store
+	Redacted   bool   // row data was removed from Detail
 
 	who   string // the affected component, as listed in Also
 	cause string // What, without the component; "" if no other component can share the cause

@@ -60,12 +60,11 @@ func ProblemOf(s *api.Store, c *condition.Condition) Problem {
 		return p
 	}
 
-	who, about := "store "+s.Name, api.StoreSubject(s.Name)
-	p := problemFromText(&c.Text, who)
-	p.What = c.HeadlineOf(about)
+	p := problemFromText(&c.Text, "store "+s.Name)
+	p.AfterStore = c.AfterName()
 
 	if c.Stops() {
-		p.What = about + " is waiting: " + c.Headline()
+		p.AfterStore = " is waiting: " + c.Headline()
 		p.Fix = cmp.Or(p.Fix, diagnosis.FixWait)
 		p.Listed = StoreID(s.Name, aspectOfState(s.Shown()))
 		p = p.blocking(s)
@@ -73,6 +72,7 @@ func ProblemOf(s *api.Store, c *condition.Condition) Problem {
 		p.cause = sharedCause(s, c)
 	}
 
+	p.What = api.StoreSubject(s.Name) + p.AfterStore
 	p.IDs = []string{StoreID(s.Name, c.ID())}
 	p.Since = c.Since
 	p.Urgent = p.Urgent || c.Kind == condition.Damage
