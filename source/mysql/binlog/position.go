@@ -4,6 +4,7 @@ package binlog
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -87,10 +88,6 @@ func (p Position) Clone() Position {
 func ParsePosition(p source.Position) (Position, error) {
 	name, text, _ := strings.Cut(string(p), ":")
 	kind := Kind(name)
-	if kind != KindMySQL && kind != KindMariaDB && kind != KindFile {
-		return Position{}, fmt.Errorf("position %q is invalid: expected mysql:<GTID set>, mariadb:<GTID position> "+
-			"or file:<server UUID>:<file>:<offset>", p)
-	}
 
 	text, reread, hasReread := strings.Cut(text, source.RereadSeparator)
 	at, err := parsePlace(kind, text)
@@ -99,7 +96,7 @@ func ParsePosition(p source.Position) (Position, error) {
 		*at.Reread, err = parsePlace(kind, reread)
 	}
 	if err != nil {
-		return Position{}, fmt.Errorf("position %q: %w", p, err)
+		return Position{}, fmt.Errorf("position %q is invalid: %w", p, err)
 	}
 
 	if as := at.Encode(); as != p { // equal positions must be equal strings
@@ -118,6 +115,8 @@ func parsePlace(kind Kind, text string) (at Position, err error) {
 		at.Maria, err = gtid.ParseMariaPosition(text)
 	case KindFile:
 		at.File, err = parseFilePosition(text)
+	default:
+		err = errors.New("expected mysql:<GTID set>, mariadb:<GTID position> or file:<server UUID>:<file>:<offset>")
 	}
 	return at, err
 }
