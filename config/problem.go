@@ -61,13 +61,14 @@ func (r *reader) addProblem(at *token.Token, p Problem) {
 		return
 	}
 
-	line, column := 1, 1
+	p.File = r.file
+	p.Line, p.Column = 1, 1
 	if at != nil && at.Position != nil {
-		line, column = max(at.Position.Line, 1), max(at.Position.Column, 1)
+		p.Line = max(at.Position.Line, 1)
+		p.Column = max(at.Position.Column, 1)
 	}
 
-	p.File, p.Line, p.Column = r.file, line, column
-	p.Excerpt = r.redacted.excerptAt(line, column)
+	p.Excerpt = r.redacted.excerptAt(p.Line, p.Column)
 	r.problems = slicesx.AppendNew(r.problems, p) // an alias is read once for each use
 }
 

@@ -55,7 +55,9 @@ func (t *Truncater) repeatForGroup(ctx context.Context, run *pipeline.DropRun, b
 			continue
 		}
 
-		b.State, b.Began, b.Ended = backfill.Done, began, time.Now()
+		b.State = backfill.Done
+		b.Began = began
+		b.Ended = time.Now()
 		_, err := t.cfg.Backfills.Save(ctx, *b, nil)
 		errs = append(errs, err)
 	}

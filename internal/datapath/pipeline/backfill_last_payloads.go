@@ -70,7 +70,9 @@ func (l *lastChanges) keptRuns(messages []kafkasync.Message) (runs [][]kafkasync
 func (l *lastChanges) add(m kafkasync.Message) {
 	if l.recent == nil || l.recentBytes >= maxLastChangesBytes {
 		l.older, l.knownFrom = l.recent, l.recentFrom
-		l.recent, l.recentFrom, l.recentBytes = map[tombstoneKey]*kafkasync.Message{}, m.Seq, 0
+		l.recent = map[tombstoneKey]*kafkasync.Message{}
+		l.recentFrom = m.Seq
+		l.recentBytes = 0
 		if l.older == nil {
 			l.recentFrom = 0 // nothing precedes the first set
 		}
