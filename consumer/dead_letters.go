@@ -51,7 +51,7 @@ func (w *worker) sendDeadLetters(ctx context.Context, p *partition, b *batch, er
 			len(letters), w.cfg.DeadLetters, sending, err)
 	}
 	for i := range dead {
-		w.openRows.NoteLetter(&dead[i])
+		w.openRows.NoteLetter(w.openRows.RowOf(&dead[i]))
 	}
 
 	w.log.ErrorContext(ctx, "failed messages were sent to the dead-letter topic", "dead_letters", w.cfg.DeadLetters,
@@ -69,7 +69,7 @@ func (w *worker) sendDeadLetters(ctx context.Context, p *partition, b *batch, er
 // isHopeless reports whether a message gets no further retry. A row that is open has had its
 // retries, which its delay message and every rebuild would otherwise repeat.
 func (w *worker) isHopeless(m *kafkasync.Message, failed messageFailure) bool {
-	return failed.rejected || failed.times > w.cfg.Retries || failed.times > 0 && w.openRows.IsOpen(m)
+	return failed.rejected || failed.times > w.cfg.Retries || failed.times > 0 && w.openRows.IsOpen(w.openRows.RowOf(m))
 }
 
 func recordOf(m *kafkasync.Message) broker.Record {

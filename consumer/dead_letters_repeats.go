@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
@@ -26,23 +27,19 @@ type repeats struct {
 }
 
 type repeat struct {
-	about  kafkasync.Message // without its value and further headers
+	row    deadletter.Row
 	letter broker.Record
 	bytes  int
 }
 
-func newRepeat(m *kafkasync.Message, letter broker.Record) repeat {
-	r := repeat{about: *m, bytes: len(letter.Key) + len(letter.Value)}
+func newRepeat(row deadletter.Row, letter broker.Record) repeat {
+	r := repeat{row: row, bytes: len(letter.Key) + len(letter.Value)}
 	r.letter = broker.Record{Key: bytes.Clone(letter.Key), Value: bytes.Clone(letter.Value), Headers: slices.Clone(letter.Headers)}
 
 	for i, h := range r.letter.Headers {
 		r.letter.Headers[i].Value = bytes.Clone(h.Value)
 		r.bytes += len(h.Key) + len(h.Value)
 	}
-
-	r.about.Key = r.letter.Key
-	r.about.Value = nil
-	r.about.Extra = nil
 	return r
 }
 
@@ -51,16 +48,16 @@ func (t *deadLetterTopic) postponeIfRepeat(m *kafkasync.Message, letter broker.R
 	t.repeats.mu.Lock()
 	defer t.repeats.mu.Unlock()
 
-	if !t.open.IsOpen(m) {
+	row := t.open.RowOf(m)
+	if !t.open.IsOpen(row) {
 		return false
 	}
-	if !t.open.IsRepairedBy(m) { // the row has a newer letter
+	if !t.open.IsRepairedBy(row) { // the row has a newer letter
 		return true
 	}
 
-	row := t.open.RowID(m)
-	next := newRepeat(m, letter)
-	total := t.repeats.bytes - t.repeats.byRow[row].bytes + next.bytes
+	next := newRepeat(row, letter)
+	total := t.repeats.bytes - t.repeats.byRow[row.ID].bytes + next.bytes
 	if total > maxRepeatBytes {
 		return false
 	}
@@ -68,9 +65,9 @@ func (t *deadLetterTopic) postponeIfRepeat(m *kafkasync.Message, letter broker.R
 	if t.repeats.byRow == nil {
 		t.repeats.byRow = map[uint64]repeat{}
 	}
-	t.repeats.byRow[row] = next
+	t.repeats.byRow[row.ID] = next
 	t.repeats.bytes = total
-	t.open.NoteLetter(m)
+	t.open.NoteLetter(row)
 	return true
 }
 
@@ -81,7 +78,7 @@ func (t *deadLetterTopic) sendRepeats(ctx context.Context) {
 
 	var letters []broker.Record
 	for _, r := range t.repeats.byRow {
-		if t.open.IsRepairedBy(&r.about) {
+		if t.open.IsRepairedBy(r.row) {
 			letters = append(letters, r.letter)
 		}
 	}

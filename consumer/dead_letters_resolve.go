@@ -161,7 +161,7 @@ func (t *deadLetterTopic) findRepairs(attempted, failed []kafkasync.Message) (re
 			continue
 		}
 
-		if t.open.IsRepairedBy(m) {
+		if t.open.IsRepairedBy(t.open.RowOf(m)) {
 			repairs = append(repairs, *m)
 		}
 
@@ -169,7 +169,7 @@ func (t *deadLetterTopic) findRepairs(attempted, failed []kafkasync.Message) (re
 		if m.Sweep > 0 {
 			row := *m
 			row.Sweep = 0
-			if t.open.IsRepairedBy(&row) {
+			if t.open.IsRepairedBy(t.open.RowOf(&row)) {
 				repairs = append(repairs, row)
 			}
 		}

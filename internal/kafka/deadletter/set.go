@@ -151,40 +151,43 @@ func (s *Set) IsEmpty() bool {
 	return len(s.open) == 0
 }
 
-// RowID identifies what m is about, for as long as the set exists.
-func (s *Set) RowID(m *kafkasync.Message) uint64 {
-	id, _ := s.idOf(subjectOf(s.consumer, m))
-	return id
+// Row is a message as a Set knows it.
+type Row struct {
+	ID  uint64 // what the message is about, for as long as the set exists
+	seq int64
 }
 
-// IsOpen reports whether the set's consumer has an open letter about the same thing as m.
-func (s *Set) IsOpen(m *kafkasync.Message) bool {
+// RowOf returns the row of a message of the set's consumer.
+func (s *Set) RowOf(m *kafkasync.Message) Row {
+	id, seq := s.idOf(subjectOf(s.consumer, m))
+	return Row{ID: id, seq: seq}
+}
+
+// IsOpen reports whether the set's consumer has an open letter about the row.
+func (s *Set) IsOpen(r Row) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 
-	id, _ := s.idOf(subjectOf(s.consumer, m))
-	_, isOpen := s.open[id]
+	_, isOpen := s.open[r.ID]
 	return isOpen
 }
 
-// IsRepairedBy reports whether the success of m closes a letter of the set's consumer.
-func (s *Set) IsRepairedBy(m *kafkasync.Message) bool {
+// IsRepairedBy reports whether the success of r closes a letter of the set's consumer.
+func (s *Set) IsRepairedBy(r Row) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 
-	id, seq := s.idOf(subjectOf(s.consumer, m))
-	l, isOpen := s.open[id]
-	return isOpen && seq >= l.seq
+	l, isOpen := s.open[r.ID]
+	return isOpen && r.seq >= l.seq
 }
 
-// NoteLetter opens the row of a letter that the set's consumer has just sent for m.
-func (s *Set) NoteLetter(m *kafkasync.Message) {
+// NoteLetter opens the row of a letter that the set's consumer has just sent for r.
+func (s *Set) NoteLetter(r Row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	now := time.Now().UnixMilli()
-	id, seq := s.idOf(subjectOf(s.consumer, m))
-	s.add(id, letter{place: place{partition: justSent, written: now}, consumer: s.consumer, seq: seq, since: now})
+	s.add(r.ID, letter{place: place{partition: justSent, written: now}, consumer: s.consumer, seq: r.seq, since: now})
 }
 
 // NoteResolution closes the row of a resolution that the set's consumer has just sent for m.
