@@ -6,8 +6,6 @@ import (
 	"errors"
 	"slices"
 	"strings"
-
-	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
 // Class says how the supervisor reacts to a failure.
@@ -65,7 +63,7 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	Fix string `json:"fix"`
 	// Steps tells the code in Fix from its prose. WithFix sets both, and FixSteps reads them. Its
 	// contents may change between releases.
-	Steps step.List `json:"steps,omitempty"`
+	Steps Steps `json:"steps,omitempty"`
 
 	Err error `json:"-"` // the error of the server or the library; may be nil
 
@@ -84,13 +82,13 @@ func (f *Fault) WithKind(kind FaultKind) *Fault {
 }
 
 // WithFix sets Fix to the text of the steps, and returns f.
-func (f *Fault) WithFix(steps step.List) *Fault {
+func (f *Fault) WithFix(steps Steps) *Fault {
 	f.Fix, f.Steps = steps.Fields()
 	return f
 }
 
 // FixSteps returns the steps of Fix.
-func (f *Fault) FixSteps() step.List { return step.Of(f.Fix, f.Steps) }
+func (f *Fault) FixSteps() Steps { return f.Steps.For(f.Fix) }
 
 // Summary returns what happened, with the error of the server or the library.
 func (f *Fault) Summary() string {

@@ -1,7 +1,5 @@
 package kafkasync
 
-import "github.com/kafkasync/kafkasync/internal/lib/step"
-
 // Severity says whether a pipeline can start in spite of a Finding.
 type Severity string
 
@@ -29,11 +27,11 @@ type Finding struct {
 	// Subject is the table or the topic that the finding is about, if there is exactly one.
 	Subject string    `json:"-"`
 	Kind    FaultKind `json:"-"` // of the Fault from which the finding was made
-	Steps   step.List `json:"-"` // see Fault.Steps
+	Steps   Steps     `json:"-"` // see Fault.Steps
 }
 
 // FixSteps returns the steps of Fix.
-func (f *Finding) FixSteps() step.List { return step.Of(f.Fix, f.Steps) }
+func (f *Finding) FixSteps() Steps { return f.Steps.For(f.Fix) }
 
 // FindingOf converts an error to a Finding, the result of a server check. If the error is a Fault,
 // its Risk field becomes Finding.Why.

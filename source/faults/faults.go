@@ -131,7 +131,7 @@ func (f Fix) Append(text string) Fix {
 	}
 
 	all[len(all)-1].Text += text
-	return Fix{Text: step.Concat(all), SQL: f.SQL}
+	return Fix{Text: kafkasync.NewSteps(all...), SQL: f.SQL}
 }
 
 // ToRetryableFault returns a Fault of class Wait (retried until the cause is removed) that suggests

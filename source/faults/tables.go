@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -33,8 +34,8 @@ func AdviseSkipping(rules source.TableRules, table, toPublish string) Fix {
 // WithoutSkipping returns a fix without the steps that skip its table, and whether it had them.
 func WithoutSkipping(fix step.List) (toPublish step.List, skips bool) {
 	all := fix.All()
-	at := slices.IndexFunc(all, func(s step.Step) bool { return s.Kind == step.KindInstead })
-	return step.Concat(all[at+1:]), at >= 0
+	at := slices.IndexFunc(all, func(s kafkasync.Step) bool { return s.Kind == kafkasync.StepInstead })
+	return kafkasync.NewSteps(all[at+1:]...), at >= 0
 }
 
 func skipRules(tables []string) step.List {
@@ -127,5 +128,5 @@ func cutComment(fix step.List) (rest step.List, comment string) {
 	if at := strings.LastIndex(quote.Mask(last.Text), " -- "); at >= 0 {
 		last.Text, comment = last.Text[:at], last.Text[at:]
 	}
-	return step.Concat(all), comment
+	return kafkasync.NewSteps(all...), comment
 }

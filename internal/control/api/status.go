@@ -251,7 +251,7 @@ func (g *Gap) SuggestedRemedy() step.List {
 	if g.Fault != nil && g.Fault.Fix != "" {
 		return g.Fault.FixSteps()
 	}
-	return step.Of(g.Fix, g.Steps)
+	return g.Steps.For(g.Fix)
 }
 
 // Consumer is a consumer group of Kafka that reads topics of the pipelines.

@@ -70,7 +70,7 @@ func (c *Collector) addGaps(status *api.Status, p raftstate.Pipeline, all []back
 			one, known = paused[g.Table]
 		}
 		if known {
-			shown.Fix, shown.Steps = cmp.Or(remedyForBackfillState(p.Name, one), step.Of(shown.Fix, shown.Steps)).Fields()
+			shown.Fix, shown.Steps = cmp.Or(remedyForBackfillState(p.Name, one), shown.Steps.For(shown.Fix)).Fields()
 			shown.Closing = one.State == backfill.Running && one.Error == ""
 			shown.Fault = one.Fault
 		}

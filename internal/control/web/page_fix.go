@@ -3,6 +3,7 @@ package web
 import (
 	"strings"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
@@ -14,10 +15,10 @@ type block struct {
 
 // blocksOf lays out a fix. Code that no words separate is one block, so that one paste is enough.
 func blocksOf(fix string, steps step.List) (all []block) {
-	for _, s := range step.Of(fix, steps).All() {
+	for _, s := range steps.For(fix).All() {
 		last := len(all) - 1
 		switch {
-		case s.Kind == step.KindProse, s.Kind == step.KindInstead:
+		case s.Kind == kafkasync.StepProse, s.Kind == kafkasync.StepInstead:
 			// On the page, code ends with its block, and needs no punctuation after it.
 			for line := range strings.Lines(strings.TrimLeft(s.Text, ";,.")) {
 				if line = strings.TrimSpace(line); line != "" {

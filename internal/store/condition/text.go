@@ -85,7 +85,7 @@ func (t Text) WithFix(steps step.List) Text {
 }
 
 // FixSteps returns the steps of Fix.
-func (t *Text) FixSteps() step.List { return step.Of(t.Fix, t.Steps) }
+func (t *Text) FixSteps() step.List { return t.Steps.For(t.Fix) }
 
 // Headline returns the text in one sentence.
 func (t *Text) Headline() string {

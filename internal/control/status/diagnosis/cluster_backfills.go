@@ -113,7 +113,7 @@ func unrepairedGaps(s *api.Status) (found []api.Condition) {
 		ranges := formatGapRanges(slicesx.Map(gaps, func(g *api.Gap) api.Gap { return *g }), len(tables) > 1)
 		found = append(found, newCondition(api.PartPipeline, first.Pipeline, condition.Gap, "Changes to "+what+" were not published", condition.Text{
 			Detail: first.Cause + " (" + ranges + ")",
-		}.WithFix(joinFixes(slicesx.Map(gaps, func(g *api.Gap) step.List { return step.Of(g.Fix, g.Steps) })))))
+		}.WithFix(joinFixes(slicesx.Map(gaps, func(g *api.Gap) step.List { return g.Steps.For(g.Fix) })))))
 	}
 	return found
 }

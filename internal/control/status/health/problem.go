@@ -81,7 +81,7 @@ func mergeByCause(all []Problem) (joined []Problem) {
 		first.Detail = cmp.Or(first.Detail, p.Detail)
 		first.Buttons = append(first.Buttons, p.Buttons...)
 		if appendIfMissing(first.Fix, "\n", p.Fix) != first.Fix {
-			first.Fix, first.Steps = step.Join("\n", step.Of(first.Fix, first.Steps), step.Of(p.Fix, p.Steps)).Fields()
+			first.Fix, first.Steps = step.Join("\n", first.Steps.For(first.Fix), p.Steps.For(p.Fix)).Fields()
 		}
 		first.mergeRisk(&p)
 	}
