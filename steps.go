@@ -1,6 +1,7 @@
 package kafkasync
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 )
@@ -20,8 +21,8 @@ const (
 
 // Step is a part of a fix's text.
 type Step struct {
-	Kind StepKind
-	Text string
+	Kind StepKind `json:"kind"`
+	Text string   `json:"text"`
 }
 
 // Steps is a fix whose parts have kinds. It is a string type, so that + joins steps, a constant is
@@ -58,6 +59,17 @@ func (s Steps) All() (all []Step) {
 		}
 	}
 	return all
+}
+
+// MarshalJSON writes a list of Step, so that the marks never leave the process.
+func (s Steps) MarshalJSON() ([]byte, error) { return json.Marshal(s.All()) }
+
+// UnmarshalJSON is the inverse of MarshalJSON.
+func (s *Steps) UnmarshalJSON(text []byte) error {
+	var all []Step
+	err := json.Unmarshal(text, &all)
+	*s = NewSteps(all...)
+	return err
 }
 
 // String returns the fix as plain text.
