@@ -2,6 +2,7 @@ package sink
 
 import (
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +12,49 @@ import (
 
 // ErrMayNotCreate says that a topic is missing, and that the config file forbids creating it.
 var ErrMayNotCreate = errors.New("the topic may not be created")
+
+// RefusedTopicsError says that Kafka does not create or describe some topics. It stands for the
+// fault of the first one.
+type RefusedTopicsError struct {
+	ByTopic map[string]*kafkasync.Fault
+}
+
+// RefuseTopics returns a *RefusedTopicsError, or nil if there is no topic.
+func RefuseTopics(byTopic map[string]*kafkasync.Fault) error {
+	if len(byTopic) == 0 {
+		return nil
+	}
+	return &RefusedTopicsError{byTopic}
+}
+
+// RefusedTopics returns the topics of the *RefusedTopicsError in err's chain, or nil.
+func RefusedTopics(err error) map[string]*kafkasync.Fault {
+	if refused, ok := errors.AsType[*RefusedTopicsError](err); ok {
+		return refused.ByTopic
+	}
+	return nil
+}
+
+// Error returns the text of the first topic's fault.
+func (e *RefusedTopicsError) Error() string { return e.Unwrap().Error() }
+
+// Unwrap returns the first topic's fault.
+func (e *RefusedTopicsError) Unwrap() error {
+	return e.ByTopic[slices.Min(slices.Collect(maps.Keys(e.ByTopic)))]
+}
+
+// PartialError is the error of a Publish that has stopped at a refused message. The messages before
+// that one are durable, none after it was sent, and the Sink is still usable.
+type PartialError struct {
+	Durable int   // the index of the refused message
+	Err     error // has a *RefusedError in its chain
+}
+
+// Error returns the text of Err.
+func (e *PartialError) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
+func (e *PartialError) Unwrap() error { return e.Err }
 
 // RefusedError is in the chain of an error of Publish if a topic refuses certain messages, however
 // often they are sent. It describes those messages, because a broker does not name the record.
@@ -35,9 +79,8 @@ func (e *RefusedError) Covers(m *kafkasync.Message) bool {
 // refusalLifetime is how long a refusal is believed. An operator may have raised the topic's limit.
 const refusalLifetime = 10 * time.Minute
 
-// Refusals remembers which messages were refused, so that the caller of Publish can leave them out
-// when it starts again with a new Sink. The zero value is ready to use, and safe for concurrent
-// use.
+// Refusals remembers which messages were refused, so that the caller of Publish can leave them
+// out from then on. The zero value is ready to use, and safe for concurrent use.
 type Refusals struct {
 	mu  sync.Mutex
 	all []refusal // replaced, never modified
@@ -60,7 +103,12 @@ func (r *Refusals) Add(err error) bool {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.all = append(slices.Clip(r.all), refusal{refused, fault.What, time.Now()})
+
+	// Otherwise rows of descending sizes would each add a pass to Filter.
+	isImplied := func(old refusal) bool {
+		return old.Topic == refused.Topic && old.Keyless == refused.Keyless && old.MinBytes >= refused.MinBytes
+	}
+	r.all = append(slices.DeleteFunc(slices.Clone(r.all), isImplied), refusal{refused, fault.What, time.Now()})
 	return true
 }
 

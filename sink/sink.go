@@ -15,13 +15,14 @@ import (
 type Sink interface {
 	// Publish returns nil once every message is durable. After an error, some messages may be
 	// durable anyway, and the Sink is unusable: the caller closes it and republishes all of them
-	// through a new Sink. Messages with the same topic and key keep their order. A message with Op
-	// Truncated goes to every partition of its topic. Publish must not be called concurrently, and
-	// does not retain msgs.
+	// through a new Sink. The exception is a *PartialError. Messages with the same topic and key
+	// keep their order. A message with Op Truncated goes to every partition of its topic. Publish
+	// must not be called concurrently, and does not retain msgs.
 	Publish(ctx context.Context, msgs []kafkasync.Message) error
 	// EnsureTopicsExist returns once Kafka responds and the topics exist. It creates missing topics
 	// if the config allows it, and waits while Kafka is unreachable. Publish does the same for
-	// topics that were not prepared.
+	// topics that were not prepared. After a RefusedTopicsError, the other topics exist, and the
+	// Sink is still usable.
 	EnsureTopicsExist(ctx context.Context, topics []string) error
 	// PrepareDelayedTopics ensures that the pairs' topics exist, as Publish does, and sets each
 	// pair's ID and current end offsets. Messages published afterwards get offsets at or above
@@ -38,7 +39,8 @@ type Sink interface {
 	AckedEndOffsets() []Topic
 	// FetchTopics fetches the IDs and end offsets of the named topics that exist. It does not wait
 	// while Kafka is unreachable, and may run concurrently with Publish. A changed ID or a lower
-	// end offset means that Kafka has lost acknowledged messages.
+	// end offset means that Kafka has lost acknowledged messages. With a RefusedTopicsError, it
+	// returns the other topics.
 	FetchTopics(ctx context.Context, names []string) ([]Topic, error)
 	// Close discards the messages that are not yet durable and frees the connection.
 	Close() error

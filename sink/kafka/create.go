@@ -85,8 +85,9 @@ func settingsToOmitByAttempt() [][]string {
 
 // createMissingTopics creates the topics, tolerating a concurrent creation by another node. If the
 // brokers reject a topic's settings, it retries with fewer of kafkasync's defaults. Settings that
-// the user has configured are sent in every attempt.
-func (a *topicAdmin) createMissingTopics(ctx context.Context, topics []string) error {
+// the user has configured are sent in every attempt. It returns why each topic was refused, or a
+// transient error.
+func (a *topicAdmin) createMissingTopics(ctx context.Context, topics []string) (map[string]error, error) {
 	refused := map[string]error{}
 	for _, names := range settingsToOmitByAttempt() {
 		given := a.cfg.defaultTopicSettings()
@@ -108,20 +109,24 @@ func (a *topicAdmin) createMissingTopics(ctx context.Context, topics []string) e
 			case rdkafka.IsCode(err, ck.ErrInvalidConfig, ck.ErrPolicyViolation):
 				again = append(again, name)
 				refused[name] = err
+			case isTransient(err):
+				return nil, err
 			case err != nil:
-				return a.explainUnlessTransient(name, err)
-			case len(left) > 0:
+				refused[name] = err
+			case len(left) == 0:
+			default:
 				a.log.Warn("topic created without some of kafkasync's default topic settings, because the brokers rejected those settings",
 					"topic", name, "left_out", strings.Join(formatSettings(left), " "), "error", refused[name])
+				delete(refused, name)
 			}
 		}
 
 		topics = again
 		if len(topics) == 0 {
-			return nil
+			break
 		}
 	}
-	return a.explainTopicError(topics[0], refused[topics[0]])
+	return refused, nil
 }
 
 // topicSpec returns the request for a new topic, with the given defaults and the settings from

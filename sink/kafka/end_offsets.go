@@ -37,6 +37,27 @@ func (s *Sink) AckedEndOffsets() []sink.Topic {
 
 // FetchTopics implements sink.Sink. The end offset of a leaderless partition is unknown.
 func (s *Sink) FetchTopics(ctx context.Context, names []string) ([]sink.Topic, error) {
+	topics, err := s.fetchTopics(ctx, names)
+	if !errors.As(err, new(*rdkafka.TopicError)) || isTransient(err) {
+		return topics, err
+	}
+
+	refused := map[string]*kafkasync.Fault{}
+	for i, d := range s.admin.describeTopics(ctx, names) {
+		if d.err != nil && !isUnknownTopic(d.err) && !isTransient(d.err) {
+			refused[names[i]] = s.admin.refusedTopicFault(names[i], d.err)
+		}
+	}
+
+	topics, err = s.fetchTopics(ctx, slicesx.Filter(names, func(name string) bool { return refused[name] == nil }))
+	if err != nil {
+		return nil, err
+	}
+	return topics, sink.RefuseTopics(refused)
+}
+
+// fetchTopics fails as a whole if Kafka refuses one topic.
+func (s *Sink) fetchTopics(ctx context.Context, names []string) ([]sink.Topic, error) {
 	brokers := rdkafka.Offsets{Admin: s.admin.Admin, KeepLeaderless: true}
 
 	// Fetch the topic IDs first, and the end offsets second, in case a topic is recreated in
@@ -94,7 +115,7 @@ func (s *Sink) PrepareDelayedTopics(ctx context.Context, pairs []kafkasync.Pair)
 func (s *Sink) fetchEndOffsets(ctx context.Context, names []string, pairs []kafkasync.Pair) error {
 	started := time.Now()
 	return s.retry(ctx, func(ctx context.Context) error {
-		found, err := s.FetchTopics(ctx, names)
+		found, err := s.fetchTopics(ctx, names)
 		if failed, ok := errors.AsType[*rdkafka.TopicError](err); ok {
 			return s.admin.explainUnlessTransient(failed.Topic, err)
 		}

@@ -151,11 +151,27 @@ func (a *topicAdmin) topicDeletedFault(name string, err error) error {
 }
 
 // missingTopicFault describes a missing topic when kafka.topics.create is false.
-func (a *topicAdmin) missingTopicFault(name string, err error) error {
+func (a *topicAdmin) missingTopicFault(name string, err error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		Kind:  faultkind.TopicMissing,
 		What:  fmt.Sprintf("the topic %s does not exist, and kafka.topics.create is false", name),
+		Fix:   a.formatCreateTopicCommand(name),
+		Err:   err,
+	}
+}
+
+// refusedTopicFault is explainTopicError for a topic that cannot be described or created, with a
+// Fault for any error.
+func (a *topicAdmin) refusedTopicFault(name string, err error) *kafkasync.Fault {
+	if fault, ok := errors.AsType[*kafkasync.Fault](a.explainTopicError(name, err)); ok {
+		return fault
+	}
+
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		Kind:  faultkind.TopicRefused,
+		What:  "Kafka refuses the topic " + name,
 		Fix:   a.formatCreateTopicCommand(name),
 		Err:   err,
 	}

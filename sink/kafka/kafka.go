@@ -5,7 +5,7 @@
 // are bounded, librdkafka's overhead included. While Kafka is unreachable, Publish
 // waits and reports that through Options.Notify; it never drops a message. A
 // broker never creates a topic with its own defaults, and a producer is never used
-// again after a failure.
+// again after a failure that leaves a record's fate in doubt.
 //
 // A Sink has two goroutines. The caller's goroutine, inside Publish, owns the Sink and hands
 // records to librdkafka, several hundred per call. The watcher goroutine runs from Open to Close,
@@ -76,6 +76,8 @@ type Sink struct {
 	stall    stall
 	batch    batch
 	wide     wideState
+
+	largestAccepted map[string]int // bytes of key and value, by topic; see oversized.go
 }
 
 // Open starts a producer without waiting for Kafka. If librdkafka rejects the settings, Open
@@ -125,6 +127,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 		window:           newInFlightWindow(),
 		watcherDone:      make(chan struct{}),
 		topics:           make(map[string]*rdkafka.Topic),
+		largestAccepted:  make(map[string]int),
 		health:           opts.Health,
 		wide:             wideState{topics: map[string]*wideTopic{}, refreshed: time.Now()},
 	}

@@ -36,13 +36,27 @@ func (s *Sink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 		return fmt.Errorf("publishing after the Kafka producer has failed: %w", s.broken)
 	}
 
-	if err := s.publish(ctx, msgs); err != nil {
-		err = s.explainKafkaError(err, msgs)
-		s.broken = err
-		s.wide.close() // or franz-go would keep retrying
-		return err
+	for from := 0; ; {
+		to := from + s.nextUnproven(msgs[from:])
+		if err := s.publish(ctx, msgs[from:to]); err != nil {
+			return s.fail(err, msgs[from:to])
+		}
+		if to == len(msgs) {
+			return nil
+		}
+
+		if err := s.publishAlone(ctx, msgs, to); err != nil {
+			return err
+		}
+		from = to + 1
 	}
-	return nil
+}
+
+// fail makes the Sink unusable, and explains why some messages could not be published.
+func (s *Sink) fail(err error, msgs []kafkasync.Message) error {
+	s.broken = s.explainKafkaError(err, msgs)
+	s.wide.close() // or franz-go would keep retrying
+	return s.broken
 }
 
 func (s *Sink) publish(ctx context.Context, msgs []kafkasync.Message) error {

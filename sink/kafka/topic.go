@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/sink"
 )
 
 const (
@@ -40,13 +41,17 @@ func (s *Sink) EnsureTopicsExist(ctx context.Context, topics []string) error {
 	if err == nil {
 		err = s.openTopics(ctx, topics)
 	}
-	s.broken = err
+
+	if sink.RefusedTopics(err) == nil {
+		s.broken = err
+	}
 	return err
 }
 
 // openTopics returns once the topics exist and librdkafka knows their partitions. From then on,
 // librdkafka assigns a record's partition immediately, in the produce call. Records that are
-// partitioned by key thus stay in order with records that name their partition.
+// partitioned by key thus stay in order with records that name their partition. If Kafka refuses
+// some topics, the others are opened.
 func (s *Sink) openTopics(ctx context.Context, names []string) error {
 	names = slicesx.Filter(names, func(name string) bool { return s.topics[name] == nil })
 	if len(names) == 0 {
@@ -54,14 +59,15 @@ func (s *Sink) openTopics(ctx context.Context, names []string) error {
 	}
 
 	names = slicesx.SortedSet(names)
-	if err := s.ensureTopics(ctx, names); err != nil {
+	refused, err := s.ensureTopics(ctx, names)
+	if err != nil {
 		return err
 	}
+	names = slices.DeleteFunc(names, func(name string) bool { return refused[name] != nil })
 
 	// Create the handles only now, or librdkafka would request metadata for a missing topic.
 	handles := make([]*rdkafka.Topic, len(names))
 	for i, name := range names {
-		var err error
 		if handles[i], err = s.producer.Topic(name); err != nil {
 			return s.admin.explainTopicError(name, err)
 		}
@@ -82,8 +88,10 @@ func (s *Sink) openTopics(ctx context.Context, names []string) error {
 		s.topicsMu.Unlock()
 	}
 
-	s.connectWide(ctx)
-	return nil
+	if len(names) > 0 {
+		s.connectWide(ctx)
+	}
+	return sink.RefuseTopics(refused)
 }
 
 // unopenedTopics returns the distinct topics of msgs for which the sink has no handle yet.
@@ -97,28 +105,41 @@ func (s *Sink) unopenedTopics(msgs []kafkasync.Message) (names []string) {
 	return names
 }
 
-// ensureTopics creates the topics that are missing, if the config file allows that.
-func (s *Sink) ensureTopics(ctx context.Context, names []string) error {
+// ensureTopics creates the topics that are missing, if the config file allows that. It returns the
+// topics that cannot be used, which may be none.
+func (s *Sink) ensureTopics(ctx context.Context, names []string) (map[string]*kafkasync.Fault, error) {
+	refused := map[string]*kafkasync.Fault{}
 	var missing []string
 	err := s.retry(ctx, func(ctx context.Context) error {
+		clear(refused)
 		missing = missing[:0]
+
 		for i, d := range s.admin.describeTopics(ctx, names) {
-			switch {
+			switch name := names[i]; {
 			case isUnknownTopic(d.err) && s.cfg.Topics.Create:
-				missing = append(missing, names[i])
+				missing = append(missing, name)
 			case isUnknownTopic(d.err):
-				return s.admin.missingTopicFault(names[i], d.err)
+				refused[name] = s.admin.missingTopicFault(name, d.err)
+			case isTransient(d.err):
+				return d.err
 			case d.err != nil:
-				return s.admin.explainUnlessTransient(names[i], d.err)
+				refused[name] = s.admin.refusedTopicFault(name, d.err)
 			}
 		}
 		return nil
 	})
-
 	if err != nil || len(missing) == 0 {
-		return err
+		return refused, err
 	}
-	return s.retry(ctx, func(ctx context.Context) error { return s.admin.createMissingTopics(ctx, missing) })
+
+	err = s.retry(ctx, func(ctx context.Context) error {
+		failed, err := s.admin.createMissingTopics(ctx, missing)
+		for name, why := range failed {
+			refused[name] = s.admin.refusedTopicFault(name, why)
+		}
+		return err
+	})
+	return refused, err
 }
 
 func (a *topicAdmin) explainUnlessTransient(name string, err error) error {

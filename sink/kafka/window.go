@@ -48,6 +48,15 @@ func (w *inFlightWindow) fail(err error) {
 	wait.Notify(w.wake)
 }
 
+// forgetOnlyRecord empties the window after Kafka has refused the only record in flight.
+func (w *inFlightWindow) forgetOnlyRecord() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+
+	w.failed = nil
+	w.held.Store(0)
+}
+
 func (w *inFlightWindow) failure() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink"
 )
 
@@ -40,6 +41,7 @@ type Memory struct {
 	next    map[partitionKey]int64
 	dropped map[string]int // how often each topic was dropped
 	created map[string]bool
+	refused map[string]*kafkasync.Fault
 }
 
 type partitionKey struct {
@@ -172,6 +174,11 @@ func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 		return err
 	}
 
+	if err := s.store.refusalOf(slicesx.Map(msgs, func(m kafkasync.Message) string { return m.Topic })); err != nil {
+		s.broken = err
+		return err
+	}
+
 	accept := len(msgs)
 	var err error
 	call := s.store.countPublishCall()
@@ -187,7 +194,10 @@ func (s *MemorySink) Publish(ctx context.Context, msgs []kafkasync.Message) erro
 	if cut := grown(); err == nil {
 		err = cut
 	}
-	s.broken = err
+
+	if !errors.As(err, new(*sink.PartialError)) {
+		s.broken = err
+	}
 	return err
 }
 

@@ -1,6 +1,7 @@
 package sinktest
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -33,9 +34,37 @@ func (m *Memory) TruncateLog(topic string, end int64) {
 func (s *MemorySink) EnsureTopicsExist(ctx context.Context, topics []string) error {
 	err := s.checkUsable(ctx)
 	for _, topic := range topics {
-		s.ensureTopic(topic)
+		if s.store.refusalOf([]string{topic}) == nil {
+			s.ensureTopic(topic)
+		}
 	}
-	return err
+
+	return cmp.Or(err, s.store.refusalOf(topics))
+}
+
+// RefuseTopic makes Kafka refuse a topic with a fault, as without an ACL. A nil fault ends that.
+func (m *Memory) RefuseTopic(topic string, why *kafkasync.Fault) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	if m.refused == nil {
+		m.refused = map[string]*kafkasync.Fault{}
+	}
+	m.refused[topic] = why
+}
+
+// refusalOf returns a sink.RefusedTopicsError if any of the topics is refused.
+func (m *Memory) refusalOf(topics []string) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	refused := map[string]*kafkasync.Fault{}
+	for _, topic := range topics {
+		if why := m.refused[topic]; why != nil {
+			refused[topic] = why
+		}
+	}
+	return sink.RefuseTopics(refused)
 }
 
 // ensureTopic creates a topic if necessary, and returns its end offsets.
@@ -105,10 +134,10 @@ func (s *MemorySink) AckedEndOffsets() (topics []sink.Topic) {
 // FetchTopics implements sink.Sink. A topic exists if it has been used since it was last dropped.
 func (s *MemorySink) FetchTopics(ctx context.Context, names []string) (topics []sink.Topic, err error) {
 	for _, name := range names {
-		if s.store.topicExists(name) {
+		if s.store.topicExists(name) && s.store.refusalOf([]string{name}) == nil {
 			id, ends := s.store.topicIDAndEndOffsets(name)
 			topics = append(topics, sink.Topic{Name: name, ID: id, Ends: ends})
 		}
 	}
-	return topics, ctx.Err()
+	return topics, cmp.Or(ctx.Err(), s.store.refusalOf(names))
 }

@@ -27,17 +27,9 @@ func hasUnknownEnd(topic sink.Topic) bool {
 	return slices.ContainsFunc(topic.Ends, func(end int64) bool { return end < 0 })
 }
 
-// fetchTopics returns those of the topics that exist.
+// fetchTopics returns those of the topics that exist, and that Kafka does not refuse.
 func fetchTopics(ctx context.Context, out sink.Sink, names []string) ([]sink.Topic, error) {
 	return awaitTopics(ctx, out, names, 0)
-}
-
-// createTopics creates the topics that are missing, and returns all of them.
-func createTopics(ctx context.Context, out sink.Sink, names []string) ([]sink.Topic, error) {
-	if err := out.EnsureTopicsExist(ctx, names); err != nil {
-		return nil, err
-	}
-	return awaitTopics(ctx, out, names, len(names))
 }
 
 // awaitTopics returns once Kafka has at least minFound of the topics, and all their end offsets.
@@ -48,7 +40,8 @@ func awaitTopics(ctx context.Context, out sink.Sink, names []string, minFound in
 
 	for began := time.Now(); ; {
 		found, err := out.FetchTopics(ctx, names)
-		if err == nil && len(found) >= minFound && !slices.ContainsFunc(found, hasUnknownEnd) {
+		isAnswered := err == nil || sink.RefusedTopics(err) != nil
+		if isAnswered && len(found) >= minFound && !slices.ContainsFunc(found, hasUnknownEnd) {
 			return found, nil
 		}
 

@@ -132,7 +132,7 @@ func (t *Topics) ClaimFor(ctx context.Context, out sink.Sink, msgs []kafkasync.M
 		return taken, nil
 	}
 
-	found, err := createTopics(ctx, out, unknown)
+	found, err := awaitTopics(ctx, out, unknown, len(unknown))
 	if err != nil {
 		return nil, err
 	}

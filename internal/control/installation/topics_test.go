@@ -78,6 +78,7 @@ func (f *topicsFixture) start(topic string) {
 
 func (f *topicsFixture) mayPublish(topic string) bool {
 	f.t.Helper()
+	f.must(f.out.EnsureTopicsExist(f.t.Context(), []string{topic}))
 	taken, err := f.ClaimFor(f.t.Context(), f.out, []kafkasync.Message{{Topic: topic, Table: "public." + topic}})
 	f.must(err)
 	return taken[topic] == nil

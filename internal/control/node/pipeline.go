@@ -136,6 +136,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Slotless:       !database.HasSlots(p),
 		Backfills:      stored,
 		Topics:         topics,
+		RefusedTopics:  pipe.RefusedTopics,
 		Outlet:         outlet,
 		SlowedBy:       n.slowedBy(producers.Health),
 		Router:         router,

@@ -254,6 +254,9 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 		if m.Topics != nil {
 			shown.Warnings = slices.Concat(shown.Warnings, m.Topics.Warnings(topics))
 		}
+		if m.RefusedTopics != nil {
+			shown.Warnings = slices.Concat(shown.Warnings, m.RefusedTopics())
+		}
 		if i == 0 && c.NameNotes != nil {
 			shown.Notes = slices.Concat(shown.Notes, c.NameNotes())
 		}

@@ -45,6 +45,8 @@ type Pipeline struct {
 	// RefusedSchemas returns the schema changes that the schema registry has rejected. It is nil
 	// for a pipeline without schemas.
 	RefusedSchemas func() []kafkasync.Fault
+	// RefusedTopics is that of pipeline.Pipeline. It may be nil.
+	RefusedTopics func() []kafkasync.Fault
 	// SlowedBy describes what slows down publishing to Kafka. It may be nil.
 	SlowedBy func() []string
 }

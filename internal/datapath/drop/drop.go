@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -109,6 +110,10 @@ func (t *Truncater) truncate(
 		return topic.Name
 	})
 	existing, err := run.ExistingTopics(ctx, slicesx.SortedSet(topics))
+	if refused := sink.RefusedTopics(err); refused != nil { // those truncates wait, but no others
+		others := slicesx.Filter(due, func(c source.Coverage) bool { return refused[topics[slices.Index(due, c)]] == nil })
+		return errors.Join(err, t.truncate(ctx, run, others, group, changed))
+	}
 	if err != nil {
 		return err
 	}

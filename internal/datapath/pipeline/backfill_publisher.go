@@ -40,7 +40,6 @@ type BackfillPublisher struct {
 
 	open            func(context.Context) (sink.Sink, error)
 	lease           Lease
-	owner           Owner
 	skipped         *skippedRows
 	seq             *sequenceAllocator
 	tombstones      *recentTombstones
@@ -66,7 +65,6 @@ func (p *Pipeline) newBackfillPublisher(
 		logEnd:          logEnd{source: p.cfg.Source, newCheck: p.cfg.NewCaughtUpCheck, progress: p.status, start: lease.Position()},
 		open:            p.cfg.OpenSink,
 		lease:           lease,
-		owner:           p.cfg.Owner,
 		skipped:         stream.skipped,
 		seq:             stream.seq,
 		tombstones:      stream.tombstones,
@@ -84,12 +82,13 @@ func (p *Pipeline) newBackfillPublisher(
 
 // Send assigns sequence numbers to messages, publishes them and returns once they are durable.
 // Unlike Publish, Send does not slow down while streamed changes are waiting, and must not be used
-// for a topic with tombstones. As in the stream, a taken topic is a gap. Its errors affect the pipeline as described for Publish.
+// for a topic with tombstones. As in the stream, a topic that waits is a gap. Its errors affect the
+// pipeline as described for Publish.
 func (p *BackfillPublisher) Send(ctx context.Context, messages []kafkasync.Message) error {
 	if err := p.seq.assignNumbers(ctx, p.lease, messages, time.Now()); err != nil {
 		return err
 	}
-	return p.publishAndHandleError(ctx, messages, p.skipped.skipTaken)
+	return p.publishAndHandleError(ctx, messages, p.skipped.skipWaiting)
 }
 
 // ReserveSequenceNumbers reserves n sequence numbers and returns the first. Call it before reading
@@ -118,9 +117,9 @@ func (p *BackfillPublisher) ReserveAfterChanges(ctx context.Context) (int64, err
 // deleted since they were read are omitted. If that cannot be decided for some row, Publish returns
 // ErrReadAgain.
 //
-// An error also makes Pipeline.Run return, with three exceptions: ErrReadAgain, a failure to open
-// the sink, and an error of class Stop, which means that Kafka rejected a row for its size or
-// content, or that the topic is taken.
+// An error also makes Pipeline.Run return, with four exceptions: ErrReadAgain, a failure to open
+// the sink, the fault of a topic that waits, and an error of class Stop, which means that Kafka
+// rejected a row for its size or content.
 func (p *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
 	began := time.Now()
 	parts := slices.Collect(slices.Chunk(messages, partSize))
@@ -167,6 +166,9 @@ func (p *BackfillPublisher) publishSkippingDeletedRows(ctx context.Context, mess
 func (p *BackfillPublisher) publishAndHandleError(ctx context.Context, messages []kafkasync.Message, skip skipFunc) error {
 	if err := p.publish(ctx, messages, skip); err != nil {
 		err = fmt.Errorf("publishing existing rows: %w", err)
+		if errors.As(err, new(waitingTopicError)) {
+			return err
+		}
 
 		// If the backfill's own sink could not be opened (o.sink is nil), the pipeline keeps
 		// running. During a certificate rotation, new connections may fail while the change
@@ -199,7 +201,7 @@ func (p *BackfillPublisher) publish(ctx context.Context, messages []kafkasync.Me
 	if err := p.topics.reviveTopicsOf(ctx, messages); err != nil {
 		return err
 	}
-	messages, err := claimTopics(ctx, p.owner, p.sink, messages, skip)
+	messages, err := p.topics.gate.admit(ctx, p.sink, messages, skip)
 	if err != nil {
 		return err
 	}

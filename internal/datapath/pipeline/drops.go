@@ -55,7 +55,7 @@ func (r *DropRun) HasPublishedUpTo(at time.Time) bool {
 	return r.status.OldestUnpublished(time.Now()).After(at)
 }
 
-// ExistingTopics returns those of the topics that exist.
+// ExistingTopics returns those of the topics that exist. Its errors are those of Sink.FetchTopics.
 func (r *DropRun) ExistingTopics(ctx context.Context, names []string) ([]string, error) {
 	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
@@ -66,7 +66,7 @@ func (r *DropRun) ExistingTopics(ctx context.Context, names []string) ([]string,
 
 // FindOtherWriters is that of Owner.
 func (r *DropRun) FindOtherWriters(ctx context.Context, tables []string) (map[string]OtherWriters, error) {
-	return r.out.owner.FindOtherWriters(ctx, tables)
+	return r.topics.gate.owner.FindOtherWriters(ctx, tables)
 }
 
 // ReserveSequenceNumbers reserves n sequence numbers, and returns the first.

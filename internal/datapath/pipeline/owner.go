@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -20,7 +19,8 @@ type Owner interface {
 	// ClaimAtStart begins a run, and claims the topics of the captured tables. topicIDs has the ids
 	// of the topics that the run watches, and is nil if Kafka has not responded.
 	ClaimAtStart(ctx context.Context, out sink.Sink, tables []source.Coverage, topicIDs map[string]string) error
-	// ClaimFor claims the topics of messages. It returns a fault for each that another writer has.
+	// ClaimFor claims the topics of messages, which must exist. It returns a fault for each topic
+	// that another writer has.
 	ClaimFor(ctx context.Context, out sink.Sink, msgs []kafkasync.Message) (taken map[string]*kafkasync.Fault, err error)
 	// FindOtherWriters reads the latest messages in the topics of tables that need a truncate.
 	FindOtherWriters(ctx context.Context, tables []string) (byTable map[string]OtherWriters, err error)
@@ -42,49 +42,6 @@ func (p *Pipeline) requireName(ctx context.Context, out sink.Sink) error {
 		return fmt.Errorf("preparing the topics: %w", err)
 	}
 	return p.cfg.Owner.RequireName(ctx)
-}
-
-// skipFunc reports whether a table's messages may be left out, because its topic is taken.
-type skipFunc func(table string, why *kafkasync.Fault) bool
-
-func neverSkip(string, *kafkasync.Fault) bool { return false }
-
-// claimTopics precedes the publishing of messages, and names the installation in them. It returns
-// those that may be published, or the fault of one that can be neither published nor skipped.
-func claimTopics(ctx context.Context, owner Owner, out sink.Sink, msgs []kafkasync.Message, skip skipFunc) ([]kafkasync.Message, error) {
-	taken, err := owner.ClaimFor(ctx, out, msgs)
-	if err != nil {
-		return nil, fmt.Errorf("claiming topics: %w", err)
-	}
-
-	id := owner.InstallationID()
-	for i := range msgs {
-		m := &msgs[i]
-		m.Installation = id
-		if why := taken[m.Topic]; why != nil && !skip(m.Table, why) {
-			return nil, why
-		}
-	}
-
-	if len(taken) == 0 {
-		return msgs, nil
-	}
-	return slicesx.WithoutFunc(msgs, func(m kafkasync.Message) bool { return taken[m.Topic] != nil }), nil
-}
-
-// findWritersOfTruncated looks for other writers once for all tables that a batch truncates.
-func findWritersOfTruncated(ctx context.Context, owner Owner, b *source.Batch) (map[string]OtherWriters, error) {
-	var tables []string
-	for i := range b.Changes {
-		if c := &b.Changes[i]; c.Op == kafkasync.Truncated {
-			tables = append(tables, c.Table.Name)
-		}
-	}
-
-	if len(tables) == 0 {
-		return nil, nil
-	}
-	return owner.FindOtherWriters(ctx, tables)
 }
 
 // soleOwner is the Owner of a pipeline whose broker nobody else can reach.

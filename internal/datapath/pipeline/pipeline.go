@@ -11,7 +11,7 @@
 //   - At most two batches are in memory.
 //   - No message goes to a topic that another program or installation had used first.
 //   - No change is skipped without a gap.
-//   - Nothing is retried. The caller restarts the pipeline from its checkpoint, with a new sink.
+//   - No failure is retried. The caller restarts the pipeline from its checkpoint, with a new sink.
 package pipeline
 
 import (
@@ -92,8 +92,8 @@ type Config struct {
 	QueuePartitions func(ctx context.Context, table string, p source.Partitions) error
 	Dependents      Dependents
 
-	// SkipsOddRows makes a route.RowError or a sink.RefusedError a gap of the row's table, instead
-	// of a stop.
+	// SkipsOddRows makes a route.RowError, a sink.RefusedError or a topic that waits a gap of the
+	// row's table, instead of a stop.
 	SkipsOddRows bool
 	// IsTopicMixed reports whether a table's truncate could empty the rows of another pipeline of
 	// the config file. The table then gets a gap instead. It may be nil.
@@ -107,8 +107,9 @@ type Config struct {
 	IsBrokerEmbedded bool
 
 	CommitEvery time.Duration // checkpoint interval; default 200 ms
-	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1
-	// minute. A loss in a topic that is being written to is detected at once.
+	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost, and between
+	// requests for a refused topic; default 1 minute. A loss in a topic that is being written to is
+	// detected at once.
 	CheckTopicsEvery time.Duration
 	Logger           *slog.Logger
 }
@@ -275,7 +276,7 @@ func (p *Pipeline) prepareTopics(ctx context.Context, lease Lease, out sink.Sink
 	if err := p.requireName(ctx, out); err != nil {
 		return err
 	}
-	if err := out.EnsureTopicsExist(ctx, topics); err != nil {
+	if err := known.gate.create(ctx, out, topics); err != nil {
 		return fmt.Errorf("preparing the topics: %w", err)
 	}
 	if err := known.checkTopicsAtStart(ctx); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -36,6 +37,7 @@ type supervisedRun struct {
 	kafka   *sinktest.Memory
 	cluster *fakeCluster
 	stopped chan error
+	runs    atomic.Int32
 }
 
 func supervise(t *testing.T, cfg pipeline.Config) *supervisedRun {
@@ -53,6 +55,7 @@ func supervise(t *testing.T, cfg pipeline.Config) *supervisedRun {
 
 	go func() {
 		for wait.For(t.Context(), time.Second) {
+			r.runs.Add(1)
 			if err := p.Run(t.Context(), r.cluster.grant()); kafkasync.ClassOf(err) == kafkasync.Stop {
 				r.stopped <- err
 				return
@@ -124,6 +127,35 @@ func TestRefusedMessage_BecomesGapAndStopsNoOtherTable(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRefusedMessage_EndsNoRunIfSinkRemainsUsable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := supervise(t, pipeline.Config{SkipsOddRows: true})
+		r.kafka.Before = func(_ context.Context, _ int, msgs []kafkasync.Message) (int, error) {
+			at := slices.IndexFunc(msgs, func(m kafkasync.Message) bool { return len(m.Key) > 2 })
+			if at < 0 {
+				return 0, nil
+			}
+
+			refused := &sink.RefusedError{Topic: msgs[at].Topic, MinBytes: len(msgs[at].Key) + len(msgs[at].Value), Err: errInvalid}
+			return at, &sink.PartialError{Durable: at, Err: &kafkasync.Fault{Class: kafkasync.Stop, What: "too large", Err: refused}}
+		}
+
+		var descendingSizes sourcetest.Tx
+		for i, id := 1, longID; id > 10; i, id = i+1, id/10 {
+			descendingSizes = slices.Concat(descendingSizes, insert(int64(id)), insert(int64(i)))
+		}
+		r.commit(t, descendingSizes)
+
+		keys := slicesx.Map(r.kafka.Records(), func(m kafkasync.Message) string { return string(m.Key) })
+		if want := []string{"1", "2", "3", "4", "5", "6", "7", "8"}; !slices.Equal(keys, want) {
+			t.Errorf("got the keys %q, want %q", keys, want)
+		}
+		if gaps, runs := r.gaps(), r.runs.Load(); len(gaps) != 1 || runs != 1 {
+			t.Errorf("got the gaps %+v in %d runs, want one gap and one run", gaps, runs)
+		}
+	})
 }
 
 func TestRefusedMessage_IsTriedAgainAfterTheLimitWasRaised(t *testing.T) {

@@ -3,6 +3,7 @@ package pipeline
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
@@ -66,32 +67,46 @@ func (s *skippedRows) withholdsTruncate(table string, writers OtherWriters) bool
 	return true
 }
 
-// skipTaken reports whether a table's message may be skipped because its topic waits for adoption.
-func (s *skippedRows) skipTaken(table string, why *kafkasync.Fault) bool {
+// skipWaiting reports whether a table's message may be skipped because its topic waits.
+func (s *skippedRows) skipWaiting(table string, why *kafkasync.Fault) bool {
 	if s.enabled {
 		s.add(source.Gap{Table: table, Cause: why.What})
 	}
 	return s.enabled
 }
 
-// withoutRefused removes the messages that Kafka has refused in an earlier run.
+// withoutRefused removes the messages that Kafka has refused before.
 func (s *skippedRows) withoutRefused(msgs []kafkasync.Message) []kafkasync.Message {
 	return s.refusals.Filter(msgs, func(m *kafkasync.Message, why string) { s.add(source.Gap{Table: m.Table, Cause: why}) })
 }
 
-// skipIfRefused makes the next run skip the messages that a failed publish was refused for. It
-// returns the error that ends this run, whose sink is unusable.
-func (s *skippedRows) skipIfRefused(err error) error {
-	if !s.enabled || !s.refusals.Add(err) {
-		return err
-	}
+// publish publishes messages, and returns those that Kafka has not refused. If a refusal leaves
+// the sink unusable, it ends the run, and the next run skips the refused messages.
+func (s *skippedRows) publish(ctx context.Context, out sink.Sink, msgs []kafkasync.Message) ([]kafkasync.Message, error) {
+	for durable := 0; durable < len(msgs); {
+		err := out.Publish(ctx, msgs[durable:])
+		if err == nil {
+			break
+		}
+		if !s.enabled || !s.refusals.Add(err) {
+			return nil, fmt.Errorf("publishing: %w", err)
+		}
 
-	_, refused := kafkasync.FaultOf(err)
-	return &kafkasync.Fault{
-		Class: kafkasync.Retry,
-		What:  refused.What,
-		Fix:   "no action is needed yet: the pipeline continues without that message, and records a gap (missed changes) for its table",
+		partial, isUsable := errors.AsType[*sink.PartialError](err)
+		if !isUsable {
+			_, refused := kafkasync.FaultOf(err)
+			return nil, &kafkasync.Fault{
+				Class: kafkasync.Retry,
+				What:  refused.What,
+				Fix:   "no action is needed yet: the pipeline continues without that message, and records a gap (missed changes) for its table",
+			}
+		}
+
+		durable += partial.Durable
+		rest := s.withoutRefused(msgs[durable:])
+		msgs = msgs[:durable+len(rest)]
 	}
+	return msgs, nil
 }
 
 func (s *skippedRows) add(g source.Gap) {

@@ -36,7 +36,6 @@ func (p *Pipeline) streamChanges(
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router:          p.cfg.Router,
-		owner:           p.cfg.Owner,
 		dependents:      p.cfg.Dependents,
 		sink:            out,
 		lease:           lease,
@@ -96,6 +95,7 @@ func (p *Pipeline) streamChanges(
 	start(func() error { return commit.run(ctx) })
 	start(func() error { return publish.truncates.expire(ctx) })
 	start(func() error { return topics.checkPeriodically(ctx, p.cfg.CheckTopicsEvery) })
+	start(func() error { return p.retryRefusedTopics(ctx, lease, topics.gate) })
 	start(func() error { return p.forgetGoneTables(ctx, lease) })
 
 	// Messages for documents affected by changes to joined tables (lookups) have their own Kafka
@@ -206,7 +206,6 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 // publisher publishes batches one after the other.
 type publisher struct {
 	router          Router
-	owner           Owner
 	dependents      Dependents
 	sink            sink.Sink
 	lease           SequenceReservation
@@ -244,7 +243,7 @@ func (p *publisher) publishBatches(ctx, inFlightCtx context.Context, filled <-ch
 }
 
 func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) error {
-	writers, err := findWritersOfTruncated(ctx, p.owner, b)
+	writers, err := p.findWritersOfTruncated(ctx, b)
 	if err != nil {
 		return err
 	}
@@ -260,7 +259,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.topics.reviveTopicsOf(ctx, p.msgs); err != nil {
 		return err
 	}
-	if p.msgs, err = claimTopics(ctx, p.owner, p.sink, p.msgs, p.skipped.skipTaken); err != nil {
+	if p.msgs, err = p.topics.gate.admit(ctx, p.sink, p.msgs, p.skipped.skipWaiting); err != nil {
 		return err
 	}
 	if err := p.delayedTopics.saveNewTopicsInRaft(ctx, p.msgs); err != nil {
@@ -292,8 +291,8 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		if err := p.lastChanges.recordBeforePublishing(ctx, p.tombstones.locked, p.msgs); err != nil {
 			return err
 		}
-		if err := p.sink.Publish(publishCtx, p.msgs); err != nil {
-			return p.skipped.skipIfRefused(fmt.Errorf("publishing: %w", err))
+		if p.msgs, err = p.skipped.publish(publishCtx, p.sink, p.msgs); err != nil {
+			return err
 		}
 		p.seq.acked.Add(1)
 	}

@@ -53,6 +53,7 @@ type TopicStateStore interface {
 // without stored state counts as intact.
 type topicMonitor struct {
 	sink          sink.Sink
+	gate          *topicGate
 	lease         *runLease
 	tablesByTopic func(tables []string) map[string][]string
 	onlyForStores func(table string) bool
@@ -97,6 +98,7 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredS
 
 		isBrokerEmbedded: p.cfg.IsBrokerEmbedded,
 	}
+	m.gate = p.newTopicGate(m.isKnown)
 	if ignoreStoredState {
 		return m
 	}
@@ -106,6 +108,13 @@ func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, ignoreStoredS
 		m.known[t.Name] = t
 	}
 	return m
+}
+
+// isKnown reports whether the pipeline has seen a topic exist, in this run or the one before.
+func (m *topicMonitor) isKnown(topic string) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.known[topic].Name != ""
 }
 
 // checkTopicsAtStart checks, before the first message is published, whether a table has
@@ -225,7 +234,8 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 	pollCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	found, err := m.fetchTopicStates(pollCtx, expected, slices.Sorted(maps.Keys(tables)))
-	if err != nil {
+	refused := sink.RefusedTopics(err)
+	if err != nil && refused == nil {
 		m.log.DebugContext(ctx, "cannot verify that Kafka still has the acknowledged messages", "err", err)
 		return nil
 	}
@@ -256,7 +266,12 @@ func (m *topicMonitor) detectLostMessages(ctx context.Context, timeout time.Dura
 	}
 
 	for name := range tables {
-		if was, existed := expected[name]; existed && known[name].Name == "" {
+		was, existed := expected[name]
+		switch {
+		case !existed || known[name].Name != "":
+		case refused[name] != nil:
+			known[name] = m.known[name]
+		default:
 			// The topic was deleted. Keep its old ID, so that the monitor notices when the topic is
 			// recreated with a new ID. At that point, the topic's tables are marked as having
 			// missed changes.
