@@ -42,7 +42,8 @@ type Topic struct {
 
 // Check examines Kafka and the topics without changing them. The ids of its findings begin with K.
 func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamily) []kafkasync.Finding {
-	s, err := Open(ctx, cfg, Options{})
+	withTombstones := slicesx.Filter(topics, func(t Topic) bool { return t.Tombstones })
+	s, err := Open(ctx, cfg, Options{WithTombstones: func() []Topic { return withTombstones }})
 	if err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf(finding.Brokers, err)}
 	}
@@ -231,7 +232,7 @@ func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Findi
 		fmt.Sprintf("the topic %s does not exist yet and will be created with %s",
 			t.Name, human.PluralizeWithoutCommas(a.cfg.partitions(), "partition")))}
 
-	if short := a.checkRetentionTime(t, a.topicSpec(t.Name, a.cfg.defaultTopicSettings()).Config); t.Delay > 0 && short != nil {
+	if short := a.checkRetentionTime(t, a.topicSpec(t.Name, a.cfg.defaultTopicSettings(t)).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
 			"which has a delay of %s", retentionTime, t.Name, t.Delay)
 		short.Fix = fmt.Sprintf("remove %s from kafka.topics.config, or set it to %d or more",

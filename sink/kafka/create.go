@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -23,6 +24,18 @@ type topicAdmin struct {
 
 	cfg Config
 	log *slog.Logger
+	// withTombstones is that of Options.
+	withTombstones func() []Topic
+}
+
+// needsByTopic returns what the rules require of the topics with tombstones. The zero Topic
+// describes all others well enough to create them.
+func (a *topicAdmin) needsByTopic() map[string]Topic {
+	needs := map[string]Topic{}
+	for _, t := range a.withTombstones() {
+		needs[t.Name] = t
+	}
+	return needs
 }
 
 // maxDelayerOutage is how long the delayer (which resends messages after a delay) may be down
@@ -40,12 +53,20 @@ const (
 // defaultTopicSettings returns the default settings for a new topic, except those that the config
 // file overrides. Records get broker timestamps, so that delays are measured on a single
 // clock. Records are retained for longer than the longest delay, with no size limit.
-func (c Config) defaultTopicSettings() map[string]string {
+func (c Config) defaultTopicSettings(t Topic) map[string]string {
 	defaults := map[string]string{timestampType: "LogAppendTime"}
+
+	// No policy suits both tombstones and truncates, so the brokers decide for such a topic.
+	switch {
+	case !t.Tombstones:
+		defaults[cleanupPolicy] = "delete"
+	case !t.Truncates:
+		defaults[cleanupPolicy] = "compact"
+	}
 
 	// Set no retention for a compacted topic: it holds the latest state of each row, which must not
 	// expire.
-	if c.Topics.Delay > 0 && !strings.Contains(c.Topics.Config[cleanupPolicy], "compact") {
+	if c.Topics.Delay > 0 && !strings.Contains(cmp.Or(c.Topics.Config[cleanupPolicy], defaults[cleanupPolicy]), "compact") {
 		defaults[retentionTime] = strconv.FormatInt((c.Topics.Delay + maxDelayerOutage).Milliseconds(), 10)
 		defaults[retentionBytes] = "-1"
 	}
@@ -70,6 +91,7 @@ func (c Config) defaultTopicSettings() map[string]string {
 //     due.
 //   - If retention.ms or retention.bytes is omitted, the brokers' default applies, usually a
 //     week with no size limit.
+//   - If cleanup.policy is omitted, the brokers' default applies, usually delete.
 func settingsToOmitByAttempt() [][]string {
 	return [][]string{
 		nil,
@@ -80,6 +102,7 @@ func settingsToOmitByAttempt() [][]string {
 		{timestampType, retentionTime},
 		{retentionBytes, retentionTime},
 		{timestampType, retentionBytes, retentionTime},
+		{timestampType, retentionBytes, retentionTime, cleanupPolicy},
 	}
 }
 
@@ -88,45 +111,57 @@ func settingsToOmitByAttempt() [][]string {
 // the user has configured are sent in every attempt. It returns why each topic was refused, or a
 // transient error.
 func (a *topicAdmin) createMissingTopics(ctx context.Context, topics []string) (map[string]error, error) {
+	needs := a.needsByTopic()
+	type kind struct{ tombstones, truncates bool }
+	alike := map[kind][]string{}
+	for _, name := range topics {
+		key := kind{needs[name].Tombstones, needs[name].Truncates}
+		alike[key] = append(alike[key], name)
+	}
+
 	refused := map[string]error{}
-	for _, names := range settingsToOmitByAttempt() {
-		given := a.cfg.defaultTopicSettings()
-		left := make(map[string]string)
-		for _, setting := range names {
-			if value, ok := given[setting]; ok {
-				left[setting] = value
-				delete(given, setting)
-			}
+	for _, names := range alike {
+		if err := a.createWithDefaults(ctx, names, a.cfg.defaultTopicSettings(needs[names[0]]), refused); err != nil {
+			return nil, err
 		}
-		if len(left) < len(names) {
-			continue // some names are not defaults here, so this repeats an earlier attempt
+	}
+	return refused, nil
+}
+
+// createWithDefaults is createMissingTopics for topics with the same defaults. It adds to refused.
+func (a *topicAdmin) createWithDefaults(ctx context.Context, topics []string, defaults map[string]string, refused map[string]error) error {
+	tried := map[string]bool{}
+	for _, omitted := range settingsToOmitByAttempt() {
+		given, left := maps.Clone(defaults), maps.Clone(defaults)
+		maps.DeleteFunc(given, func(setting, _ string) bool { return slices.Contains(omitted, setting) })
+		maps.DeleteFunc(left, func(setting, _ string) bool { return !slices.Contains(omitted, setting) })
+
+		leftOut := strings.Join(formatSettings(left), " ")
+		if tried[leftOut] { // some of the omitted settings are not defaults here
+			continue
 		}
+		tried[leftOut] = true
 
 		failed := a.tryCreate(ctx, topics, given, false)
 		var again []string
 		for _, name := range topics {
 			switch err := failed[name]; {
+			case isTransient(err):
+				return err
 			case rdkafka.IsCode(err, ck.ErrInvalidConfig, ck.ErrPolicyViolation):
 				again = append(again, name)
 				refused[name] = err
-			case isTransient(err):
-				return nil, err
 			case err != nil:
 				refused[name] = err
-			case len(left) == 0:
-			default:
+			case len(left) > 0:
 				a.log.Warn("topic created without some of kafkasync's default topic settings, because the brokers rejected those settings",
-					"topic", name, "left_out", strings.Join(formatSettings(left), " "), "error", refused[name])
+					"topic", name, "left_out", leftOut, "error", refused[name])
 				delete(refused, name)
 			}
 		}
-
 		topics = again
-		if len(topics) == 0 {
-			break
-		}
 	}
-	return refused, nil
+	return nil
 }
 
 // topicSpec returns the request for a new topic, with the given defaults and the settings from
@@ -160,9 +195,9 @@ func (a *topicAdmin) tryCreate(ctx context.Context, names []string, given map[st
 // formatCreateTopicCommand returns the command with which an operator can create the topic as
 // kafkasync would.
 func (a *topicAdmin) formatCreateTopicCommand(name string) string {
-	spec := a.topicSpec(name, a.cfg.defaultTopicSettings())
+	spec := a.topicSpec(name, a.cfg.defaultTopicSettings(a.needsByTopic()[name]))
 	if spec.ReplicationFactor > 0 || len(a.cfg.Brokers) >= rdkafka.SafeReplicas { // the command cannot fall back
-		spec = rdkafka.ReplicationChoices(spec)[0]
+		spec = rdkafka.ReplicationChoices(spec, rdkafka.SafeReplicas)[0]
 	}
 
 	var b strings.Builder

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync"
@@ -47,20 +48,20 @@ func TestCreateTopic_UsesConfiguredSettings(t *testing.T) {
 		delay time.Duration
 		want  map[string]string
 	}{
-		{"without a delay", nil, 0, map[string]string{"message.timestamp.type": "LogAppendTime"}},
+		{"without a delay", nil, 0, map[string]string{"message.timestamp.type": "LogAppendTime", "cleanup.policy": "delete"}},
 		{"with a delay", nil, delay, map[string]string{
-			"message.timestamp.type": "LogAppendTime", "retention.ms": "605100000", "retention.bytes": "-1",
+			"message.timestamp.type": "LogAppendTime", "retention.ms": "605100000", "retention.bytes": "-1", "cleanup.policy": "delete",
 		}},
 		{"with settings in the config file", map[string]string{
 			"retention.ms": "1234567", "max.message.bytes": "2000000",
 		}, delay, map[string]string{
 			"message.timestamp.type": "LogAppendTime", "retention.ms": "1234567", "retention.bytes": "-1",
-			"max.message.bytes": "2000000",
+			"max.message.bytes": "2000000", "cleanup.policy": "delete",
 		}},
 		{"with every default overridden", map[string]string{
 			"message.timestamp.type": "CreateTime", "retention.ms": "1234567", "retention.bytes": "1000000000",
 		}, delay, map[string]string{
-			"message.timestamp.type": "CreateTime", "retention.ms": "1234567", "retention.bytes": "1000000000",
+			"message.timestamp.type": "CreateTime", "retention.ms": "1234567", "retention.bytes": "1000000000", "cleanup.policy": "delete",
 		}},
 		{"compacted", map[string]string{"cleanup.policy": "compact,delete"}, delay, map[string]string{
 			"message.timestamp.type": "LogAppendTime", "cleanup.policy": "compact,delete",
@@ -180,6 +181,11 @@ func TestCreateTopic_RetriesWithoutDefaultsThatBrokerRejects(t *testing.T) {
 			[]string{"message.timestamp.type", "retention.ms", "retention.bytes"},
 			"message.timestamp.type=LogAppendTime retention.bytes=-1 retention.ms=605100000", 7,
 		},
+		{
+			"the cleanup policy", invalid,
+			[]string{"cleanup.policy"},
+			"cleanup.policy=delete message.timestamp.type=LogAppendTime retention.bytes=-1 retention.ms=605100000", 8,
+		},
 	}
 
 	for _, test := range tests {
@@ -228,8 +234,32 @@ func TestCreateTopic_NeverOmitsConfiguredSettings(t *testing.T) {
 			if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "policy") {
 				t.Errorf("got %v, want a fault of class wait that names the policy", err)
 			}
-			if got := refused(); got != 4 { // all, and without each or both of the two others
-				t.Errorf("got %d attempts, want 4", got)
+			if got := refused(); got != 5 { // all, without each or both of the two others, and without any default
+				t.Errorf("got %d attempts, want 5", got)
+			}
+		})
+	}
+}
+
+func TestCreateTopic_PassesCheckWhateverTheBrokersDefaults(t *testing.T) {
+	topics := []kafka.Topic{{Name: "products", Delay: time.Minute, Truncates: true}, {Name: "prices", Tombstones: true}}
+
+	for _, policy := range []string{"compact", "delete"} {
+		t.Run(policy, func(t *testing.T) {
+			defaults := map[string]string{"log.cleanup.policy": policy, "unclean.leader.election.enable": "true"}
+			_, cfg := startFake(t, kfake.NumBrokers(3), kfake.BrokerConfigs(defaults))
+			cfg.Topics.Replication = 0
+			cfg.Topics.Delay = time.Minute
+
+			s := open(t, cfg, kafka.Options{WithTombstones: func() []kafka.Topic { return topics[1:] }})
+			if err := s.EnsureTopicsExist(t.Context(), []string{"products", "prices"}); err != nil {
+				t.Fatal(err)
+			}
+
+			for _, f := range kafka.Check(t.Context(), cfg, topics) {
+				if f.Severity == kafkasync.SeverityError || f.Severity == kafkasync.SeverityWarning {
+					t.Errorf("got %s %q, want no problem", f.ID, f.What)
+				}
 			}
 		})
 	}

@@ -53,6 +53,8 @@ type Options struct {
 	InFlight int64
 	// Health must be the same for a Sink and the Sinks that replace it. nil means a new one.
 	Health *Health
+	// WithTombstones, if set, returns the topics that get tombstones, and so are created compacted.
+	WithTombstones func() []Topic
 }
 
 // Sink publishes to Kafka. It is not safe for concurrent use.
@@ -97,6 +99,9 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if opts.Notify == nil {
 		opts.Notify = func(error) {}
 	}
+	if opts.WithTombstones == nil {
+		opts.WithTombstones = func() []Topic { return nil }
+	}
 	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
 	opts.Health = cmp.Or(opts.Health, &Health{})
 	opts.InFlight = cmp.Or(opts.InFlight, DefaultInFlight)
@@ -122,7 +127,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 		appended:         opts.Appended,
 		maxInFlightBytes: opts.InFlight,
 		producer:         producer,
-		admin:            &topicAdmin{admin, cfg, opts.Logger},
+		admin:            &topicAdmin{admin, cfg, opts.Logger, opts.WithTombstones},
 		files:            files,
 		window:           newInFlightWindow(),
 		watcherDone:      make(chan struct{}),

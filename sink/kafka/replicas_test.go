@@ -26,10 +26,14 @@ func TestCreateTopic_HasThreeReplicasAndNeedsTwoIfPossible(t *testing.T) {
 		brokers, replication int
 		config               map[string]string
 		forbidsSetting       bool
+		acceptsAnyFactor     bool // as with brokers that are gone, but still registered
 		want                 string
 	}{
 		"three brokers":            {brokers: 3, want: "3 replicas, needs [2]"},
 		"two brokers":              {brokers: 2, want: "-1 replicas, needs []"},
+		"two brokers are gone":     {brokers: 1, acceptsAnyFactor: true, want: "-1 replicas, needs []"},
+		"three replicas, two gone": {brokers: 1, replication: 3, acceptsAnyFactor: true, want: "3 replicas, needs []"},
+		"one broker restarts":      {brokers: 2, acceptsAnyFactor: true, want: "3 replicas, needs [2]"},
 		"the brokers' default":     {brokers: 3, replication: -1, want: "-1 replicas, needs []"},
 		"two replicas":             {brokers: 3, replication: 2, want: "2 replicas, needs []"},
 		"a configured minimum":     {brokers: 3, config: map[string]string{minInSync: "1"}, want: "3 replicas, needs [1]"},
@@ -50,6 +54,9 @@ func TestCreateTopic_HasThreeReplicasAndNeedsTwoIfPossible(t *testing.T) {
 					needs = append(needs, *topic.Configs[at].Value)
 				}
 				last.Store(fmt.Sprintf("%d replicas, needs %v", topic.ReplicationFactor, needs))
+				if tt.acceptsAnyFactor {
+					r.(*kmsg.CreateTopicsRequest).Topics[0].ReplicationFactor = 1
+				}
 				if !tt.forbidsSetting || needs == nil {
 					return nil, nil, false
 				}

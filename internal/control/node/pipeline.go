@@ -61,6 +61,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 
 	producers := kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime, Health: &kafka.Health{}}
+	producers.WithTombstones = func() []kafka.Topic { return topicsWithTombstones(router, source.Tables()) }
 	neighbors := topicNeighbors{node: n, pipeline: p.Name, router: router}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
 

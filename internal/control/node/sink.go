@@ -5,6 +5,8 @@ import (
 	"log/slog"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -25,6 +27,13 @@ func openSink(ctx context.Context, cfg kafka.Config, o kafka.Options, status *pi
 		return nil, err
 	}
 	return pipelineSink{opened, s}, nil
+}
+
+// topicsWithTombstones implements kafka.Options.WithTombstones.
+func topicsWithTombstones(router *route.Router, captured []string) []kafka.Topic {
+	return slicesx.Map(router.TopicsWithTombstones(captured), func(t route.Topic) kafka.Topic {
+		return kafka.Topic{Name: t.Name, Tombstones: true, Truncates: t.Truncates}
+	})
 }
 
 // Close closes the sink, which also ends any wait for Kafka. It sets a flag first, so that the end

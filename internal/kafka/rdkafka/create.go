@@ -3,6 +3,8 @@ package rdkafka
 import (
 	"context"
 	"maps"
+	"slices"
+	"strconv"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
@@ -12,7 +14,8 @@ import (
 const (
 	SafeReplicas       = 3
 	minInSyncSetting   = "min.insync.replicas"
-	safeInSyncReplicas = "2"
+	safeInSyncReplicas = 2
+	uncleanSetting     = "unclean.leader.election.enable"
 )
 
 // brokersDefault is the replication factor that leaves the choice to the brokers.
@@ -22,13 +25,17 @@ const brokersDefault = -1
 // exists already is no failure.
 //
 // A ReplicationFactor of 0 asks for three replicas, or for the brokers' default if they refuse
-// three. Counting the brokers instead would miss one that is restarting. With three replicas or
-// more, a write needs two, unless the topic's Config or the brokers' policy says otherwise.
+// three. With three replicas or more, a write needs two, and no replica that lacks messages becomes
+// a leader, unless the topic's Config or the brokers' policy says otherwise.
 func (a *Admin) CreateReplicatedTopics(ctx context.Context, specs []ck.TopicSpecification, dryRun bool) map[string]error {
+	cluster, err := a.DescribeCluster(ctx, TimeoutOption(ctx))
+
 	failed := map[string]error{}
 	choices := map[string][]ck.TopicSpecification{}
 	for _, spec := range specs {
-		choices[spec.Topic] = ReplicationChoices(spec)
+		if failed[spec.Topic] = err; err == nil {
+			choices[spec.Topic] = ReplicationChoices(spec, len(cluster.Nodes))
+		}
 	}
 
 	for len(choices) > 0 {
@@ -62,23 +69,46 @@ func (a *Admin) CreateReplicatedTopics(ctx context.Context, specs []ck.TopicSpec
 }
 
 // ReplicationChoices returns the requests that CreateReplicatedTopics tries, the safest first.
-func ReplicationChoices(spec ck.TopicSpecification) (choices []ck.TopicSpecification) {
-	replicated := spec
-	if spec.ReplicationFactor == 0 {
-		replicated.ReplicationFactor = SafeReplicas
+//
+// KRaft places replicas on any broker that is still registered, even if it was removed long ago. So
+// a request may succeed, and yield a topic that can never be written. Two live brokers suffice for
+// three replicas, though: the third may be restarting, and the topic works without it.
+func ReplicationChoices(spec ck.TopicSpecification, liveBrokers int) (choices []ck.TopicSpecification) {
+	hasQuorum := liveBrokers >= safeInSyncReplicas
+
+	factors := []int{spec.ReplicationFactor}
+	switch {
+	case spec.ReplicationFactor != 0:
+	case hasQuorum:
+		factors = []int{SafeReplicas, brokersDefault}
+	default:
+		factors = []int{brokersDefault}
 	}
 
-	if _, configured := spec.Config[minInSyncSetting]; !configured && replicated.ReplicationFactor >= SafeReplicas {
-		safe := replicated
-		safe.Config = map[string]string{minInSyncSetting: safeInSyncReplicas}
-		maps.Copy(safe.Config, spec.Config)
-		choices = append(choices, safe)
-	}
-	choices = append(choices, replicated)
+	for _, factor := range factors {
+		plain := spec
+		plain.ReplicationFactor = factor
 
-	if spec.ReplicationFactor == 0 {
-		spec.ReplicationFactor = brokersDefault
-		choices = append(choices, spec)
+		inSync := plain
+		if factor >= SafeReplicas && hasQuorum {
+			inSync = withDefault(plain, minInSyncSetting, strconv.Itoa(safeInSyncReplicas))
+		}
+
+		clean := inSync
+		if factor != 1 {
+			clean = withDefault(inSync, uncleanSetting, "false")
+		}
+
+		sameSettings := func(a, b ck.TopicSpecification) bool { return maps.Equal(a.Config, b.Config) }
+		choices = append(choices, slices.CompactFunc([]ck.TopicSpecification{clean, inSync, plain}, sameSettings)...)
 	}
 	return choices
+}
+
+// withDefault returns a request with another setting, unless it has that setting.
+func withDefault(spec ck.TopicSpecification, name, value string) ck.TopicSpecification {
+	settings := map[string]string{name: value}
+	maps.Copy(settings, spec.Config)
+	spec.Config = settings
+	return spec
 }
