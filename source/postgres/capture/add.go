@@ -14,6 +14,7 @@ import (
 // retained WAL would fill the server's disk.
 func (tr *Tracker) addToPublication(ctx context.Context, conn *pgx.Conn, inv *tableInventory, found []catalog.Table) error {
 	clear(tr.uncapturable)
+	found = tr.publisher.WithoutExtensionTables(inv.publication, found)
 
 	registered := tr.memory.CapturedTables()
 	withTopics := tablesWithAssignedTopics(registered, inv.hasTable)

@@ -35,6 +35,12 @@ func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.
 		return nil, err
 	}
 
+	p, err := pb.Find(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	found = pb.WithoutExtensionTables(p, found)
+
 	var errs []error
 	if len(covered) == 0 {
 		unmatched, err := pb.FindMissingConfiguredTables(ctx, conn, all)
@@ -49,10 +55,6 @@ func (pb *Publisher) TablesToPublishAtFirstStart(ctx context.Context, conn *pgx.
 		return nil, pb.NoMatchingTablesFault()
 	}
 
-	p, err := pb.Find(ctx, conn)
-	if err != nil {
-		return nil, err
-	}
 	p.AllowPublishedGeneratedColumns(found)
 
 	exists := func(name string) bool { return slices.Contains(all, name) }

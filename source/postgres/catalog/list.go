@@ -217,7 +217,9 @@ func queryPartitions(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[u
 }
 
 const relationColumnsSQL = `c.oid, n.nspname, c.relname, c.relkind::text, c.relpersistence::text,
-	c.relreplident::text, pg_has_role(c.relowner, 'USAGE'), (
+	c.relreplident::text, pg_has_role(c.relowner, 'USAGE'),
+	CASE WHEN pg_has_role(c.relowner, 'USAGE') THEN false ELSE (
+		SELECT count(*) > 0 FROM pg_depend d WHERE d.classid = 'pg_class'::regclass AND d.objid = c.oid AND d.deptype = 'e') END, (
 		SELECT ARRAY[coalesce(max(a.attgenerated::text) FILTER (WHERE c.relreplident = 'f' OR EXISTS (
 				SELECT FROM pg_index i WHERE i.indrelid = c.oid AND a.attnum = ANY(i.indkey::int2[])
 				AND (c.relreplident = 'd' AND i.indisprimary OR c.relreplident = 'i' AND i.indisreplident))), ''),
@@ -277,7 +279,7 @@ func queryTablesOrPartitions(ctx context.Context, conn *pgx.Conn, sql string, ar
 		var generated []string // attgenerated: [0] in the replica identity, [1] in any column
 		var listed bool
 
-		err := row.Scan(&h.root, &h.OID, &h.Schema, &h.Rel, &kind, &persistence, &identity, &h.Owned, &generated, &listed)
+		err := row.Scan(&h.root, &h.OID, &h.Schema, &h.Rel, &kind, &persistence, &identity, &h.Owned, &h.OfExtension, &generated, &listed)
 		if err == nil {
 			h.Name = source.FullName(h.Schema, h.Rel)
 			h.Kind = kind[0]

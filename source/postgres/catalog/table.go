@@ -25,6 +25,8 @@ type Relation struct {
 	Persistence byte   // p permanent, u unlogged
 	Identity    byte   // d default, n nothing, f full, i index
 	Owned       bool   // the current role has the privileges of its owner
+	// OfExtension is set if the relation belongs to an extension, and is not Owned.
+	OfExtension bool
 	// Unsent is set if the replica identity includes a generated column that the publication may
 	// not send, which makes UPDATE and DELETE fail on Postgres 18 and later. It is 's' for a stored
 	// column, 'v' for a virtual one, and always 0 on older servers.

@@ -161,6 +161,7 @@ func (c *checker) loadServerState(ctx context.Context) bool {
 
 	c.pub.AllowPublishedGeneratedColumns(c.tables) // before the tables are copied to c.captured
 	c.captured = slicesx.Filter(c.tables, func(t catalog.Table) bool { return c.sel.Captures(t.Name) })
+	c.captured = c.publisher.WithoutExtensionTables(c.pub, c.captured)
 
 	if c.slot, err = c.own.Find(ctx, c.conn); c.failed(finding.SlotOwner, err) {
 		return false
