@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
@@ -150,9 +151,14 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	if err != nil {
 		return nil, err
 	}
+	charset, err := requestRawText(ctx, replication)
+	if err != nil {
+		return nil, err
+	}
 
+	arguments := append(o.plugin.pluginArguments(binary), streaming...)
 	err = pglogrepl.StartReplication(ctx, replication, server.QuoteName(o.slot.Name), start.LSN, pglogrepl.StartReplicationOptions{
-		Mode: pglogrepl.LogicalReplication, PluginArgs: append(o.plugin.pluginArguments(binary), streaming...),
+		Mode: pglogrepl.LogicalReplication, PluginArgs: slicesx.Map(arguments, charset.FromUTF8),
 	})
 	if err != nil {
 		return nil, server.Classify(err, fmt.Sprintf("reading slot %s", o.slot.Name))
@@ -162,6 +168,7 @@ func (o *opener) startReplication(ctx context.Context, conn *pgx.Conn, replicati
 	st.monitor.walEnd.Store(uint64(h.Server.LSN)) // or a batch before the first poll would reset the lag
 	st.monitor.withoutStreaming = streaming == nil
 	st.decoder.Binary = binary
+	st.decoder.Charset = charset
 	st.feedbackEvery = interval
 
 	if last, _ := o.failover.published.Begin(memory); last.Timeline == start.Timeline {

@@ -93,6 +93,16 @@ func (p *plugin) typesOfWantedColumns(t *catalog.Table) []uint32 {
 	return oids
 }
 
+// requestRawText keeps the server from converting text, if that could fail for a column that is not
+// published. It returns the charset in which the connection then sends and takes text.
+func requestRawText(ctx context.Context, conn *pgconn.PgConn) (pgoutput.Charset, error) {
+	charset, needed := pgoutput.CharsetOf(conn.ParameterStatus("server_encoding"))
+	if !needed {
+		return charset, nil
+	}
+	return charset, server.Classify(conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), "choosing the stream's encoding")
+}
+
 // pluginArguments returns the options of pgoutput.
 func (p *plugin) pluginArguments(binary bool) []string {
 	arguments := []string{

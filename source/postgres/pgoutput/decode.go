@@ -88,7 +88,8 @@ type Decoder struct {
 	// is set for the server versions that send NULL as the old value of such a column.
 	DefaultedColumns func(ctx context.Context, table uint32) ([]string, error)
 
-	Binary bool // the server was asked for binary output
+	Charset Charset // of the server's text, if it does not send UTF-8
+	Binary  bool    // the server was asked for binary output
 	// TextOnly, if not nil, is set to true when the decoder meets a column that has no binary
 	// decoder. The next stream must then use text format.
 	TextOnly *atomic.Bool
@@ -286,7 +287,7 @@ func (d *Decoder) decodeTruncate(ctx context.Context, b *source.Batch, r *reader
 }
 
 func (d *Decoder) decodeRelation(r *reader) {
-	m := parseRelation(r)
+	m := parseRelation(r, d.Charset)
 	if r.broken {
 		return // Decode reports it
 	}

@@ -77,16 +77,16 @@ type relationMessage struct {
 	columns   []column
 }
 
-func parseRelation(r *reader) relationMessage {
+func parseRelation(r *reader, charset Charset) relationMessage {
 	m := relationMessage{oid: r.uint32()}
-	schema := cmp.Or(r.cString(), "pg_catalog") // "" is the protocol's short form
-	m.tableName = source.FullName(schema, r.cString())
+	schema := cmp.Or(charset.readName(r), "pg_catalog") // "" is the protocol's short form
+	m.tableName = source.FullName(schema, charset.readName(r))
 	m.identity = r.byte()
 
 	n := int(r.uint16())
 	for range n {
 		flags := r.byte()
-		name := r.cString()
+		name := charset.readName(r)
 		typeOID := r.uint32()
 		modifier := int32(r.uint32())
 		if r.broken {

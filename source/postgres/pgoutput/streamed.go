@@ -207,7 +207,7 @@ func (t *transaction) abandonBuffering(why error) {
 // Relation messages after each rollback to a savepoint.
 func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byte {
 	message := r.rest
-	m := parseRelation(r)
+	m := parseRelation(r, d.Charset)
 	d.streams.relationCount++
 	known := t.tables[m.oid]
 	switch {

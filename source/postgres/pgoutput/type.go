@@ -39,7 +39,7 @@ func (c *column) sourceType(names map[uint32]typeName) source.Type {
 // the type.
 func (d *Decoder) decodeTypeMessage(r *reader) {
 	oid := r.uint32()
-	name := typeName{schema: r.cString(), name: r.cString()}
+	name := typeName{schema: d.Charset.readName(r), name: d.Charset.readName(r)}
 	if d.types == nil {
 		d.types = map[uint32]typeName{}
 	}
@@ -69,7 +69,7 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 	if c.binary == nil {
 		c.binary = d.failAndSwitchToTextFormat
 	}
-	return c, nil
+	return d.Charset.converting(c), nil
 }
 
 // failAndSwitchToTextFormat is the binary decoder of types that have none. A binary stream meets
