@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
@@ -23,6 +24,7 @@ func TestCascades_AreDetectedWhereTheyCannotBeFollowed(t *testing.T) {
 		t.Run("three connections", func(t *testing.T) { scarceConnectionsAreLeftAlone(t, server) })
 		t.Run("connections run out", func(t *testing.T) { viewsAreGivenUpFirst(t, server) })
 		t.Run("hidden parent", func(t *testing.T) { hiddenParentIsDetected(t, server) })
+		t.Run("column grants", func(t *testing.T) { columnGrantsHideNoCascade(t, server) })
 	})
 
 	t.Run("no GTIDs", func(t *testing.T) {
@@ -130,6 +132,27 @@ func hiddenParentIsDetected(t *testing.T, server *devstack.MySQL) {
 
 	f.changesAfter(t, "DELETE FROM elders WHERE id = 1")
 	f.wantDetected(t, "GRANT SELECT")
+}
+
+func columnGrantsHideNoCascade(t *testing.T, server *devstack.MySQL) {
+	f := newCascadeFixture(t, server)
+	account := f.useNewUser(t, "parents")
+	f.run(t, "GRANT SELECT (id) ON children TO "+account, "GRANT SELECT (id) ON done TO "+account)
+	f.start(t)
+
+	f.changesAfter(t, "INSERT INTO parents VALUES (4)")
+	f.reader.wantGaps(t)
+
+	want := []string{f.prefix() + "children"}
+	if server.Flavour() == "mariadb" { // which does not show that this table has no foreign key
+		want = append(want, f.prefix()+"done")
+	}
+
+	f.changesAfter(t, "DELETE FROM parents WHERE id = 1")
+	got := slicesx.Map(f.reader.memory.Gaps(), func(g source.Gap) string { return g.Table })
+	if got = slicesx.SortedSet(got); !slices.Equal(got, want) {
+		t.Errorf("got gaps of %q, want %q", got, want)
+	}
 }
 
 func TestCascades_EarlierOnesAreRepairedOnce(t *testing.T) {

@@ -88,7 +88,7 @@ func shapeOf(tables []*table) [sha256.Size]byte {
 	var text []byte
 
 	for _, t := range tables {
-		text = fmt.Appendf(text, "%q %v %#v %v %#v\n", t.name, t.entry.state, t.columns, t.key, t.published)
+		text = fmt.Appendf(text, "%q %v %v %#v %v %#v\n", t.name, t.entry.state, t.entry.isParentless, t.columns, t.key, t.published)
 		for _, l := range t.parents {
 			text = fmt.Appendf(text, "%#v %q\n", l.foreignKey, l.problem)
 		}
@@ -105,8 +105,8 @@ func (g *graph) add(p *component) {
 		if !t.captured && t.entry.state != hidden {
 			g.uncaptured[t.name] = true
 		}
-		isHiddenLeaf := len(t.children) == 0 && t.entry.state == hidden
-		if t.entry.hasUnknownKeys() && !isHiddenLeaf {
+		isIsolated := len(t.children) == 0 && t.entry.isParentless
+		if t.entry.hasUnknownKeys() && !isIsolated {
 			g.unknownKeys[t] = true
 		}
 	}

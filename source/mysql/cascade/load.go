@@ -23,6 +23,8 @@ type entry struct {
 	state state
 	why   error // if it is unparsed or unread
 	keys  []foreignKey
+	// isParentless is set for a hidden table that is known to have no foreign key with an action.
+	isParentless bool
 	// table has the present columns, for the lookups. Only the tables of the graph need it.
 	table *catalog.Table
 
@@ -212,7 +214,8 @@ func readEntry(ctx context.Context, c *server.Session, name string) (*entry, err
 	case err != nil:
 		return nil, err
 	case t.ColumnGrantsOnly:
-		return &entry{state: hidden}, nil
+		isParentless, err := catalog.RulesOutCascades(ctx, c, name)
+		return &entry{state: hidden, isParentless: isParentless}, err
 	case t.UnparsedKeys != nil:
 		return &entry{state: unparsed, why: t.UnparsedKeys}, nil //nolint:nilerr // the entry reports it
 	}

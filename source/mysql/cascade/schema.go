@@ -62,10 +62,9 @@ func (f *Follower) repairEarlierCascades(ctx context.Context, tables []string) {
 	}
 }
 
-// mayHaveParents leaves out a table that is merely hidden. With privileges on single columns all
-// are, and most have no parent.
+// mayHaveParents reports whether a cascade may change the table.
 func (t *table) mayHaveParents() bool {
-	return len(t.parents) > 0 || t.entry.state == unparsed || t.entry.state == unread
+	return len(t.parents) > 0 || t.entry.hasUnknownKeys() && !t.entry.isParentless
 }
 
 // ObserveListing must be called with each new list of the captured tables, because the binlog does
@@ -78,15 +77,15 @@ func (f *Follower) ObserveListing(ctx context.Context, tables []string) {
 	listed := slicesx.Set(tables)
 	retries := !time.Now().Before(f.schema.retryAt)
 	due := slicesx.Filter(tables, f.schema.entries.lacksKeys)
-	var wereHidden []string
+	var wereParentless []string // they have had no gaps
 
 	for name, e := range f.schema.entries {
 		switch {
 		case e.hasUnknownKeys() && retries, e.state == missing && listed[name]:
 			e.outdated = true
 			due = append(due, name)
-			if e.state == hidden {
-				wereHidden = append(wereHidden, name)
+			if e.isParentless {
+				wereParentless = append(wereParentless, name)
 			}
 		case !listed[name] && f.schema.graph.tables[name] == nil && !f.Coverage.Exists(name):
 			delete(f.schema.entries, name)
@@ -99,7 +98,7 @@ func (f *Follower) ObserveListing(ctx context.Context, tables []string) {
 		f.schema.retryAt = time.Now().Add(f.schema.retries.NextPause(time.Since(began)))
 	}
 
-	f.repairEarlierCascades(ctx, wereHidden)
+	f.repairEarlierCascades(ctx, wereParentless)
 	f.pruneRecord()
 	f.notePermanentCauses()
 }

@@ -33,7 +33,8 @@ func (c *tableChecker) checkFollowedCascades(ctx context.Context, conn *server.S
 	var captured []string
 	for _, t := range c.captured {
 		if t.ColumnGrantsOnly && !insists {
-			c.hintAtHiddenKeys(id, t)
+			c.hintAtHiddenKeys(id, t, "unless the server rules out a cascading foreign key, "+
+				"any update or delete makes the pipeline resend the table, as a routine repair")
 		} else {
 			captured = append(captured, t.FullName)
 		}
@@ -85,7 +86,7 @@ func (c *tableChecker) checkUnfollowedCascades(id string) {
 		}
 
 		if t.ColumnGrantsOnly {
-			c.hintAtHiddenKeys(id, t)
+			c.hintAtHiddenKeys(id, t, "if the table has a cascading foreign key, the cascaded changes produce no messages")
 		}
 
 		for _, link := range t.Cascades {
@@ -99,8 +100,7 @@ func (c *tableChecker) checkUnfollowedCascades(id string) {
 	c.Okf(id, noCascades)
 }
 
-func (c *tableChecker) hintAtHiddenKeys(id string, t *catalog.Table) {
-	c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
-		t.GrantSelectSQL(c.server.User),
+func (c *tableChecker) hintAtHiddenKeys(id string, t *catalog.Table, why string) {
+	c.Hintf(id, why, t.GrantSelectSQL(c.server.User),
 		"user %s lacks the privileges to list the foreign keys of %s", c.server.User, findings.Table(t.FullName))
 }
