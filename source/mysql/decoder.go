@@ -48,7 +48,7 @@ func newDecoder(from server.Info, cur *cursor, client *catalog.Client, captured 
 		coverage:       coverage,
 		history:        definitions,
 		log:            cur.log,
-		sideEffects:    map[uncapturedTable]string{},
+		sideEffects:    map[uncapturedTable]catalog.SideEffects{},
 	}
 	statements.copies = shadow.NewWatcher(statements.normalizeName)
 	tables := newTableCache(definitions, client, coverage)

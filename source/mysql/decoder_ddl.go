@@ -34,7 +34,7 @@ type statementHandler struct {
 	log            *slog.Logger
 
 	// sideEffects caches the results of describeSideEffects for uncaptured tables.
-	sideEffects map[uncapturedTable]string
+	sideEffects map[uncapturedTable]catalog.SideEffects
 }
 
 // addAlteredTables adds the captured tables that a statement affects to the batch.

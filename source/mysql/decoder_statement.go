@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/capture"
+	"github.com/kafkasync/kafkasync/source/mysql/catalog"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -70,16 +71,22 @@ func (h *statementHandler) handleStatementBasedDML(ctx context.Context, b *sourc
 		return nil
 	}
 
-	why, err := h.describeSideEffects(ctx, edit, temporary)
-	if err != nil || why == "" {
+	effects, err := h.describeSideEffects(ctx, edit, temporary)
+	if err != nil || effects.Why == "" {
 		return err
 	}
 
-	if h.captured.AllowOncePerHour(why) {
+	attrs := []any{"why", effects.Why, "tables", len(within)}
+	if effects.Grant != "" {
+		h.captured.NoteMissingGrant(effects)
+		attrs = append(attrs, "grant", effects.Grant)
+	}
+
+	if h.captured.AllowOncePerHour(effects.Why) {
 		h.log.WarnContext(ctx, "the binary log contains a statement instead of the rows that it changed. "+
 			"If the statement changed captured tables, those changes are missing. To prevent this, run SET GLOBAL binlog_format = 'ROW', "+
 			"and reconnect all clients, since sessions keep the old value",
-			"why", why, "statement", ddl.RedactLiterals(sql, vars.dialect), "tables", len(within))
+			append(attrs, "statement", ddl.RedactLiterals(sql, vars.dialect))...)
 	}
 
 	h.cascades.observeUnreadChanges(ctx)
@@ -115,34 +122,33 @@ func statementBasedBinlogFault(table, redactedSQL string) *kafkasync.Fault {
 	}
 }
 
-// describeSideEffects returns why a statement may have changed tables that it does not name, or
-// "" if it cannot have.
-func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Edit, usesTempTables bool) (why string, err error) {
+// describeSideEffects returns why a statement may have changed tables that it does not name.
+func (h *statementHandler) describeSideEffects(ctx context.Context, edit *ddl.Edit, usesTempTables bool) (_ catalog.SideEffects, err error) {
 	switch {
 	case edit.Unclear:
-		return "kafkasync does not recognize this kind of statement", nil
+		return catalog.SideEffects{Why: "kafkasync does not recognize this kind of statement"}, nil
 	case edit.Calls != "":
-		return "the statement calls the function " + edit.Calls, nil
+		return catalog.SideEffects{Why: "the statement calls the function " + edit.Calls}, nil
 	}
 
 	for _, table := range edit.Tables {
 		one := uncapturedTable{h.normalizeName(table), usesTempTables}
-		why, known := h.sideEffects[one]
+		effects, known := h.sideEffects[one]
 		if !known {
-			if why, err = h.catalog.DescribeSideEffects(ctx, h.selector, one.table, usesTempTables); err != nil {
-				return "", err
+			if effects, err = h.catalog.DescribeSideEffects(ctx, h.selector, one.table, usesTempTables); err != nil {
+				return catalog.SideEffects{}, err
 			}
 
 			if len(h.sideEffects) >= capture.MaxCached {
 				clear(h.sideEffects)
 			}
-			h.sideEffects[one] = why
+			h.sideEffects[one] = effects
 		}
 
-		if why != "" {
-			return why, nil
+		if effects.Why != "" {
+			return effects, nil
 		}
 	}
 
-	return "", nil
+	return catalog.SideEffects{}, nil
 }

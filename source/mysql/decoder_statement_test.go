@@ -101,7 +101,8 @@ func TestStatementFormatDML_RecordsMissedChangesIfUserCannotSeeTable(t *testing.
 		cfg := db.config()
 		cfg.URL = "mysql://" + user + "@" + server.Addr()
 		cfg.Password = "pass"
-		p := db.startStreamOf(t, newSource(t, cfg, db.selector(columns{"t": nil})))
+		s := newSource(t, cfg, db.selector(columns{"t": nil}))
+		p := db.startStreamOf(t, s)
 
 		db.run(t,
 			"SET binlog_format = STATEMENT",
@@ -114,6 +115,21 @@ func TestStatementFormatDML_RecordsMissedChangesIfUserCannotSeeTable(t *testing.
 			gaps = append(gaps, "t")
 		}
 		p.wantGaps(t, gaps...)
+
+		printedGrant := func() string {
+			_, notes := s.Warnings()
+			_, sql, _ := strings.Cut(strings.Join(notes, ""), "to prevent that: ")
+			return sql
+		}
+		if len(gaps) > 0 {
+			db.run(t, printedGrant(),
+				"SET binlog_format = STATEMENT",
+				fmt.Sprintf("INSERT INTO %s.log VALUES (2)", audit),
+				"SET binlog_format = ROW",
+				"INSERT INTO t VALUES (4)")
+			p.wantLines(t, "t c id=4")
+			p.wantGaps(t, gaps...)
+		}
 
 		var emptied []string
 		if server.Flavour() == "mysql" {
@@ -136,7 +152,7 @@ func TestStatementFormatDML_RecordsMissedChangesIfUserCannotSeeTable(t *testing.
 		p.wantGaps(t, append(gaps, "t")...)
 
 		db.run(t,
-			fmt.Sprintf("GRANT TRIGGER ON %s.* TO '%s'@'%%'", db.name, user),
+			printedGrant(),
 			"SET binlog_format = STATEMENT",
 			"INSERT INTO other VALUES (2)",
 			"SET binlog_format = ROW",

@@ -86,7 +86,13 @@ var _ interface {
 	source.Tracer
 	source.EarlyLoader
 	source.CascadeFollower
+	source.Warner
 } = (*Source)(nil)
+
+// Warnings implements source.Warner.
+func (s *Source) Warnings() (problems []kafkasync.Fault, notes []string) {
+	return nil, s.captured.Notes()
+}
 
 // SystemSchemas returns the server's system databases. A rule captures their tables only if it
 // names the database explicitly.

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -23,6 +24,8 @@ type State struct {
 
 	mu      sync.Mutex                  // status requests read skipped concurrently with the stream
 	skipped map[string]*kafkasync.Fault // why each table is skipped as unpublishable
+
+	missingGrant atomic.Pointer[missingGrant]
 }
 
 // NewState returns the state for a pipeline that has had no stream yet.

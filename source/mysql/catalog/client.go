@@ -280,18 +280,25 @@ func (cl *Client) probeTablesForRows(ctx context.Context, tables []string, limit
 	return nil
 }
 
+// SideEffects says why a statement may have changed tables that it does not name.
+type SideEffects struct {
+	Why string // "" if it cannot have
+	// Grant is the statement that lets the user find out, if only a privilege is missing.
+	Grant string
+}
+
 // DescribeSideEffects returns the reason why a write to an uncaptured table could also change a
-// captured table. It returns "" if that is impossible. If the statement used temporary tables, a
-// table that does not exist is assumed to be temporary.
-func (cl *Client) DescribeSideEffects(ctx context.Context, selector source.Selector, table string, usesTempTables bool) (why string, err error) {
+// captured table. If the statement used temporary tables, a table that does not exist is assumed to
+// be temporary.
+func (cl *Client) DescribeSideEffects(ctx context.Context, selector source.Selector, table string, usesTempTables bool) (SideEffects, error) {
 	schema, name := source.SplitName(table)
 	if schema == "mysql" { // tables of this schema cannot have triggers
-		return "", nil
+		return SideEffects{}, nil
 	}
 
 	c, err := cl.session(ctx)
 	if err != nil {
-		return "", err
+		return SideEffects{}, err
 	}
 
 	in := server.QuoteText(schema)
@@ -308,22 +315,25 @@ func (cl *Client) DescribeSideEffects(ctx context.Context, selector source.Selec
 		FROM information_schema.TABLES`,
 		in, is, `CONCAT('''', SUBSTRING_INDEX(CURRENT_USER(), '@', 1), '''@''', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), '''')`)+Where(table))
 	if err != nil {
-		return "", err
+		return SideEffects{}, err
 	}
+
+	// Any privilege makes the table visible, so the user need not be able to read it.
+	grant := fmt.Sprintf("GRANT TRIGGER ON %s TO %s;", server.QuoteTable(schema, name), c.Server.User)
 
 	switch {
 	case len(rows) == 0 && usesTempTables:
-		return "", nil
+		return SideEffects{}, nil
 	case len(rows) == 0:
-		return "user " + c.Server.User + " cannot access " + table, nil
+		return SideEffects{Why: "user " + c.Server.User + " cannot access " + table, Grant: grant}, nil
 	case rows[0].Kind != "BASE TABLE" && rows[0].Kind != "SYSTEM VERSIONED" && rows[0].Kind != "SEQUENCE":
-		return table + " is a " + strings.ToLower(rows[0].Kind), nil
+		return SideEffects{Why: table + " is a " + strings.ToLower(rows[0].Kind)}, nil
 	case rows[0].Triggers > 0:
-		return table + " has triggers", nil
+		return SideEffects{Why: table + " has triggers"}, nil
 	case rows[0].TriggerGrants == 0:
-		return "user " + c.Server.User + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
+		return SideEffects{Why: "user " + c.Server.User + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", Grant: grant}, nil
 	case c.MariaDB: // MariaDB never logs cascaded changes
-		return "", nil
+		return SideEffects{}, nil
 	}
 
 	links, err := server.Query[tableName](ctx, c, operation,
@@ -331,9 +341,9 @@ func (cl *Client) DescribeSideEffects(ctx context.Context, selector source.Selec
 		WHERE UNIQUE_CONSTRAINT_SCHEMA = %s AND REFERENCED_TABLE_NAME = %s AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, in, is))
 	for _, link := range links {
 		if child := link.full(); selector.Captures(child) {
-			return "a foreign key cascades changes from " + table + " to " + child, nil
+			return SideEffects{Why: "a foreign key cascades changes from " + table + " to " + child}, nil
 		}
 	}
 
-	return "", err
+	return SideEffects{}, err
 }
