@@ -94,6 +94,9 @@ func TestInit_FirstAdviceSufficesOnDefaultServer(t *testing.T) {
 			}
 
 			required, _, _ := strings.Cut(output, "  Optional:")
+			if name == "postgres" {
+				checkContains(t, "the required statements", required, "\n    ALTER SYSTEM SET max_slot_wal_keep_size")
+			}
 			statement := regexp.MustCompile(`(?m)^    ([A-Z].*;)( --.*)?$`)
 			for _, m := range statement.FindAllStringSubmatch(required, -1) {
 				db.exec(m[1])

@@ -109,6 +109,20 @@ groups:
             it is growing, Kafka is slow or unreachable: check the brokers.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncpipelinebehind
 
+      - alert: KafkasyncLogHasNoLimit
+        expr: >-
+          max by (job, pipeline) (kafkasync_pipeline_slot_retained_bytes)
+          and max by (job, pipeline) (kafkasync_pipeline_slot_unlimited) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Postgres retains {{ $value | humanize1024 }}B of WAL for pipeline {{ $labels.pipeline }}, without a limit
+          description: >-
+            {{ with printf "max(deriv(kafkasync_pipeline_slot_retained_bytes{job=%q, pipeline=%q}[10m])) * 3600 > 0" $labels.job $labels.pipeline
+            | query }}The WAL grows by {{ . | first | value | humanize1024 }}B an hour. {{ end }}A full disk stops the primary.
+            Run `ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'`, with a size that the disk has room for, and then `SELECT pg_reload_conf()`.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncloghasnolimit
+
       - alert: KafkasyncLogFillsTheDisk
         # Half of the spare disk space on your primary.
         expr: max by (job, pipeline) (kafkasync_pipeline_slot_retained_bytes) > 10e9

@@ -135,6 +135,29 @@ tests:
         eval_time: 105m
         exp_samples: [{labels: 'ALERTS{alertname="KafkasyncPipelineStopped", alertstate="firing", job="k", pipeline="shop", severity="critical"}', value: 1}]
 
+  - name: the log of a primary without a limit grows
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_leader{job="k", instance="a"}', values: 1x60}
+      - {series: 'kafkasync_pipeline_slot_retained_bytes{job="k", instance="a", pipeline="shop"}', values: 0+67108864x60}
+      - {series: 'kafkasync_pipeline_slot_unlimited{job="k", instance="a", pipeline="shop"}', values: 0x16 1x44}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 20m, exp_samples: []}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 32m
+        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncLogHasNoLimit", alertstate="firing", job="k", pipeline="shop", severity="warning"}', value: 1}]
+    alert_rule_test:
+      - alertname: KafkasyncLogHasNoLimit
+        eval_time: 32m
+        exp_alerts:
+          - exp_labels: {job: k, pipeline: shop, severity: warning}
+            exp_annotations:
+              summary: Postgres retains 2GiB of WAL for pipeline shop, without a limit
+              description: >-
+                The WAL grows by 3.75GiB an hour. A full disk stops the primary.
+                Run `ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'`, with a size that the disk has room for, and then `SELECT pg_reload_conf()`.
+              runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations/alerts.md#kafkasyncloghasnolimit
+
   - name: a pipeline that is paused for maintenance, and then forgotten
     interval: 1m
     input_series:

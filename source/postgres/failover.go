@@ -43,7 +43,7 @@ type streamWarnings struct {
 // Warnings implements source.Warner.
 func (s *Source) Warnings() (problems []kafkasync.Fault, notes []string) {
 	warnings := &s.opener.warnings
-	for _, f := range []*kafkasync.Fault{warnings.withheld.Load(), warnings.unsafe.Load()} {
+	for _, f := range []*kafkasync.Fault{warnings.withheld.Load(), warnings.unsafe.Load(), s.slot.RetentionWarning()} {
 		if f != nil {
 			problems = append(problems, *f)
 		}

@@ -130,6 +130,42 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	}
 }
 
+func TestWarnings_AnnounceWALWithoutLimitUntilAdviceIsFollowed(t *testing.T) {
+	tier.Set(t, tier.Postgres)
+	t.Parallel()
+	server := startServer(t, map[string]string{"min_wal_size": "32MB", "max_wal_size": "32MB", "max_slot_wal_keep_size": "-1"})
+
+	db := connectTo(t, server.url("postgres"), "CREATE TABLE t (id int PRIMARY KEY)")
+	s, _ := sourceWithLog(t, db.url, "shop", columns{"public.t": nil})
+	memory := sourcetest.NewState()
+	head, err := s.PrepareFirstStart(t.Context(), memory)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	warnings := func() []kafkasync.Fault {
+		if _, err := s.CheckLogRetained(t.Context(), head, time.Now()); err != nil {
+			t.Fatal(err)
+		}
+		problems, _ := s.Warnings()
+		return problems
+	}
+	if got := warnings(); len(got) > 0 {
+		t.Errorf("with little WAL: got %v, want no warning", got)
+	}
+
+	for i := range 5 {
+		db.run(t, fmt.Sprintf("INSERT INTO t VALUES (%d)", i), "SELECT pg_switch_wal()")
+	}
+	got := warnings()
+	if len(got) != 1 || !strings.Contains(got[0].What, " MB of WAL") {
+		t.Fatalf("got %v, want a warning with the size", got)
+	}
+
+	db.run(t, got[0].SQL, "SELECT pg_reload_conf()")
+	eventually(t, func() bool { return len(warnings()) == 0 })
+}
+
 // While Kafka is unavailable, Next is not called, but Behind must still show the growing lag.
 func TestMonitor_CountsUnreadWAL(t *testing.T) {
 	tier.Set(t, tier.Integration)

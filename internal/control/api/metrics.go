@@ -31,6 +31,7 @@ func (m Minute) Rate() float64 {
 type PipelineMetrics struct {
 	GapsOpen      int
 	RetainedBytes int64 // WAL that the server retains for the pipeline
+	UnlimitedWAL  bool  // the status warns that this WAL may fill the disk
 	Backfills     BackfillCounts
 	Cascades      *Cascades // nil unless this node leads, and follows them
 	Paused        bool

@@ -133,6 +133,15 @@ func TestCollectSQLToRun_ListsRequiredStatementsBeforeOptionalOnes(t *testing.T)
 	}
 }
 
+func TestCollectSQLToRun_RequiresLimitOnWAL(t *testing.T) {
+	const limit = "ALTER SYSTEM SET max_slot_wal_keep_size = 51200;"
+	got := collectSQLToRun([]Finding{{Finding: kafkasync.Finding{ID: "P20", Severity: kafkasync.SeverityWarning, SQL: limit}}})
+
+	if !strings.HasPrefix(got, "  Required:") || !strings.HasSuffix(got, "\n    SELECT pg_reload_conf();\n") || !strings.Contains(got, limit) {
+		t.Errorf("got\n%s\nwant the limit and a reload as required statements", got)
+	}
+}
+
 func TestCollectSQLToRun_OmitsRedundantTablesFromGrantStatements(t *testing.T) {
 	for fix, want := range map[string]string{
 		`GRANT SELECT ON "s"."a", "s"."b" TO "u"; GRANT SELECT ON "s"."a" TO "u";`:    `GRANT SELECT ON "s"."a", "s"."b" TO "u";`,

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 )
 
 // quotedSQL matches a quoted identifier or a string, inside which ; and , are not separators.
@@ -46,7 +47,8 @@ func collectSQLToRun(problems []Finding) string {
 	var required, optional []string
 	for _, f := range problems {
 		for _, sql := range sqlStatement.FindAllString(f.SQL, -1) {
-			if f.Severity == kafkasync.SeverityError || readGrant.MatchString(sql) {
+			// The pipeline runs without a limit on the WAL, but a new slot endangers the primary.
+			if f.Severity == kafkasync.SeverityError || f.ID == finding.WALRetention || readGrant.MatchString(sql) {
 				required = append(required, sql)
 			} else {
 				optional = append(optional, sql)
@@ -72,10 +74,12 @@ func collectSQLToRun(problems []Finding) string {
 	return text.String()
 }
 
-// formatFollowUpComment returns an SQL comment that names the manual step needed after a statement,
-// such as restarting Postgres. It returns "" if no step is needed.
+// formatFollowUpComment returns what has to follow a statement, such as an SQL comment that says to
+// restart Postgres. It returns "" if no step is needed.
 func formatFollowUpComment(sql string) string {
 	switch {
+	case strings.HasPrefix(sql, "ALTER SYSTEM SET max_slot_wal_keep_size"):
+		return " -- in MB, and at most what the disk has room for\n    SELECT pg_reload_conf();"
 	case strings.HasPrefix(sql, "ALTER SYSTEM"):
 		return " -- then restart Postgres"
 	case strings.HasPrefix(sql, "SET GLOBAL"):

@@ -321,7 +321,9 @@ func (c *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 	for _, m := range c.Pipelines {
 		// Only the leader reports the retained WAL size; a former leader's value is stale.
 		if cluster.IsLeader(state) {
-			all[m.Name] = api.PipelineMetrics{RetainedBytes: m.Source.RetainedBytes(), Cascades: cascadesOf(m.Source)}
+			all[m.Name] = api.PipelineMetrics{
+				RetainedBytes: m.Source.RetainedBytes(), UnlimitedWAL: warnsOfUnlimitedWAL(m.Source), Cascades: cascadesOf(m.Source),
+			}
 		}
 	}
 

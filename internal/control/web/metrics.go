@@ -164,6 +164,8 @@ func collectPipeline(out samples, p *pipeline.Snapshot, f api.PipelineMetrics) {
 			"A routine gap counts only if nothing will repair it.")
 	out.gauge("pipeline_slot_retained_bytes", float64(f.RetainedBytes),
 		"Bytes of WAL that the server retains for the pipeline's replication slot.")
+	out.gauge("pipeline_slot_unlimited", boolToFloat(f.UnlimitedWAL),
+		"1 if the server retains much WAL for the slot, and max_slot_wal_keep_size has no limit, otherwise 0.")
 
 	for state, n := range map[string]int{"running": f.Backfills.Running, "waiting": f.Backfills.Waiting, "paused": f.Backfills.Paused} {
 		out.with("state", state).gauge("pipeline_backfills", float64(n),

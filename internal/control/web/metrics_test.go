@@ -68,7 +68,7 @@ func TestMetrics_MatchGoldenFile(t *testing.T) {
 	m := web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return snapshots },
 		func() map[string]api.PipelineMetrics {
 			return map[string]api.PipelineMetrics{"billing": {Paused: true}, "store": {Removed: true}, "shop": {
-				GapsOpen: 2, RetainedBytes: 1 << 30, Backfills: api.BackfillCounts{Running: 3, Waiting: 1, Paused: 2},
+				GapsOpen: 2, RetainedBytes: 1 << 30, UnlimitedWAL: true, Backfills: api.BackfillCounts{Running: 3, Waiting: 1, Paused: 2},
 				Cascades: &api.Cascades{Followed: 40, Missed: 1, RowsRead: 400, Views: 2, OldestViewSeconds: 1.5},
 			}}
 		}, func() []api.DelayMetrics { return delays })

@@ -47,6 +47,8 @@ const (
 	// NameTaken and TopicTaken wait for 'kafkasync adopt', or for another config file.
 	NameTaken  kafkasync.FaultKind = "name-taken"
 	TopicTaken kafkasync.FaultKind = "topic-taken"
+	// UnlimitedWAL is for a slot that retains much WAL on a server that sets no limit.
+	UnlimitedWAL kafkasync.FaultKind = "unlimited-wal"
 )
 
 // The faults of a table. 'check' and the status list the tables with one kind of fault together, so

@@ -146,6 +146,7 @@ func sentencesOfFault(kind kafkasync.FaultKind) (what, fix string) {
 		faultkind.AwaitsResume:  {"an error needs an operator's decision"},
 		faultkind.NameTaken:     {"another installation owns the config file's name"},
 		faultkind.TopicTaken:    {"a topic has another writer's records"},
+		faultkind.UnlimitedWAL:  {"Postgres retains much WAL, without a limit", "set max_slot_wal_keep_size"},
 		faultkind.View:          {"the store's table is a view"},
 		faultkind.AwaitsReindex: {"the running reindex has to finish first"},
 

@@ -90,7 +90,7 @@ func checkReplicationLimits(c *checker) {
 func checkRetention(c *checker) {
 	s := c.server
 	p := s.DetectProvider()
-	keep := c.adviseWALRetention(50<<10, "choose the largest size that the disk has room for")
+	keep := s.AdviseSlotLimit()
 
 	if p.DropsSlotWhen != "" {
 		c.Hintf(finding.WALRetention, "if the slot is dropped, changes are missed, and all tables have to be resent",
@@ -101,11 +101,11 @@ func checkRetention(c *checker) {
 	switch {
 	case s.SlotKeepMB < 0 && p.DropsSlotWhen != "":
 	case s.SlotKeepMB < 0:
-		c.Warnf(finding.WALRetention, "while kafkasync is down, the server retains WAL until the disk is full", keep,
+		c.WarnWithSQLFixf(finding.WALRetention, "while kafkasync is down, the server retains WAL until the disk is full", keep,
 			"max_slot_wal_keep_size has no limit")
 	case s.SlotKeepMB < minSlotKeepMB:
 		c.Warnf(finding.WALRetention,
-			"if kafkasync lags by more than this size, the server invalidates the slot, and changes are missed", keep,
+			"if kafkasync lags by more than this size, the server invalidates the slot, and changes are missed", keep.Text,
 			"max_slot_wal_keep_size is only %d MB", s.SlotKeepMB)
 	}
 	c.Okf(finding.WALRetention, "the server retains up to %d MB of WAL for a slot", s.SlotKeepMB)

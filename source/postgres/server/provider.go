@@ -113,6 +113,13 @@ func (f *Facts) AdviseSetting(name, value, remark string) string {
 	return f.adviseSettingChange(setting{name: name, value: value, remark: remark}).Text
 }
 
+// AdviseSlotLimit returns the instructions to limit the WAL that the server retains for a slot.
+func (f *Facts) AdviseSlotLimit() faults.Fix {
+	return f.adviseSettingChange(setting{
+		name: "max_slot_wal_keep_size", value: "51200", remark: "the size is in MB; choose the largest size that the disk has room for",
+	})
+}
+
 // adviseSettingChange returns the instructions for the operator to change a setting on this server.
 func (f *Facts) adviseSettingChange(to setting) faults.Fix {
 	p := f.DetectProvider()

@@ -41,7 +41,7 @@ type Slot struct {
 	configured                  []string // the slots of all pipelines in the config file
 	log                         *slog.Logger
 
-	retained          atomic.Int64
+	retention         retention
 	atRisk            atomic.Bool               // the slot or the server's disk was in danger at the last check
 	lastWalsender     atomic.Pointer[walsender] // of the last stream; nil: none was opened
 	existedAtLastDrop atomic.Bool
@@ -305,6 +305,8 @@ func (s *Slot) FindUsable(ctx context.Context, conn *pgx.Conn, at server.Positio
 	}
 
 	// Update the retained WAL size even if streaming cannot start, because it keeps growing.
-	s.retained.Store(slot.Retained)
+	if err := s.observe(ctx, conn, slot); err != nil {
+		return nil, err
+	}
 	return slot, s.RequireUsable(slot)
 }

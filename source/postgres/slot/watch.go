@@ -90,7 +90,9 @@ func (s *Slot) measureRisk(ctx context.Context, conn *pgx.Conn) (*State, Risk, e
 		return nil, "", fmt.Errorf("inspecting slot %s: the slot does not exist on this server", s.Name)
 	}
 
-	s.retained.Store(slot.Retained)
+	if err := s.observe(ctx, conn, slot); err != nil {
+		return nil, "", err
+	}
 	if err := slot.RequireNotInvalidated(); err != nil {
 		return nil, "", err
 	}
@@ -135,9 +137,6 @@ func (s *State) QueryRisk(ctx context.Context, conn *pgx.Conn) (Risk, error) {
 	err := conn.QueryRow(ctx, "SELECT setting::bigint << 20 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'").Scan(&keep)
 	return RiskOf(s, keep), server.Classify(err, "reading max_slot_wal_keep_size")
 }
-
-// RetainedBytes returns how many bytes of WAL the server kept for the slot at the last look.
-func (s *Slot) RetainedBytes() int64 { return s.retained.Load() }
 
 // TimeToInvalidation estimates how long the slot's SafeWALSize will last, from the WAL rate since
 // the slot became inactive. It returns 0 if the rate is unknown. It also returns 0 during the first
