@@ -13,8 +13,8 @@ import (
 // nothing: librdkafka starts a new producer epoch, and the caller continues behind the message.
 //
 // A message may be too large if it is larger than all that its topic has accepted from this Sink.
-// That is rare, even if all messages are large. Reading the topic's limit instead would need another
-// ACL, and would say nothing about a message that compresses.
+// That is rare, even if all messages are large. Reading the topic's limit instead would need
+// another ACL, and would say nothing about a message that compresses.
 
 // surelyAcceptedBytes is below any limit that is met in practice.
 const surelyAcceptedBytes = 16 << 10
