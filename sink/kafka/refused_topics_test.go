@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/kafkasync/kafkasync/internal/kafka/scan"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
@@ -41,6 +42,13 @@ func TestEnsureTopicsExist_RefusalOfOneTopicLeavesSinkUsable(t *testing.T) {
 			found, err := s.FetchTopics(t.Context(), both)
 			if len(found) != 1 || found[0].Ends[0] != 3 || (sink.RefusedTopics(err) != nil) != (tt.request == kmsg.Metadata) {
 				t.Errorf("got %+v and %v, want the products, and a refusal only without the ACL", found, err)
+			}
+
+			records := kafka.NewRecords(cfg, "shop")
+			defer records.Close()
+			writers, err := scan.FindWriters(t.Context(), records, both)
+			if err != nil || len(writers["products"].Found) != 1 {
+				t.Errorf("got the writers %+v and %v, want that of the products", writers, err)
 			}
 		})
 	}

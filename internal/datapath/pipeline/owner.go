@@ -65,6 +65,21 @@ func (p *Pipeline) claimAtStart(ctx context.Context, lease Lease, out sink.Sink,
 	return nil
 }
 
+// findWritersOfTruncated looks for other writers once for all tables that a batch truncates.
+func findWritersOfTruncated(ctx context.Context, owner Owner, b *source.Batch) (map[string]OtherWriters, error) {
+	var tables []string
+	for i := range b.Changes {
+		if c := &b.Changes[i]; c.Op == kafkasync.Truncated {
+			tables = append(tables, c.Table.Name)
+		}
+	}
+
+	if len(tables) == 0 {
+		return nil, nil
+	}
+	return owner.FindOtherWriters(ctx, tables)
+}
+
 // soleOwner is the Owner of a pipeline whose broker nobody else can reach.
 type soleOwner struct{}
 

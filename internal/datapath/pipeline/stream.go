@@ -249,7 +249,7 @@ func (p *publisher) publishBatches(ctx, inFlightCtx context.Context, filled <-ch
 }
 
 func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) error {
-	writers, err := p.findWritersOfTruncated(ctx, b)
+	writers, err := findWritersOfTruncated(ctx, p.topics.gate.owner, b)
 	if err != nil {
 		return err
 	}

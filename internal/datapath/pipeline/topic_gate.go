@@ -195,29 +195,6 @@ func (p *Pipeline) retryRefusedTopics(ctx context.Context, lease Lease, gate *to
 	return context.Cause(ctx)
 }
 
-// findWritersOfTruncated looks for other writers once for all tables that a batch truncates.
-func (p *publisher) findWritersOfTruncated(ctx context.Context, b *source.Batch) (map[string]OtherWriters, error) {
-	var tables []string
-	for i := range b.Changes {
-		if c := &b.Changes[i]; c.Op == kafkasync.Truncated {
-			tables = append(tables, c.Table.Name)
-		}
-	}
-	if len(tables) == 0 {
-		return nil, nil
-	}
-
-	// A refused topic gets no truncate, and would fail the whole search.
-	if refused := p.topics.gate.refusals(); len(refused) > 0 {
-		for topic, carried := range p.topics.tablesByTopic(tables) {
-			if refused[topic] != nil {
-				tables = slicesx.Without(tables, carried...)
-			}
-		}
-	}
-	return p.topics.gate.owner.FindOtherWriters(ctx, tables)
-}
-
 // RefusedTopics returns one fault for each kind of refusal that keeps tables of the running
 // pipeline from being published.
 func (p *Pipeline) RefusedTopics() (faults []kafkasync.Fault) {

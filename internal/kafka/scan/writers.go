@@ -2,6 +2,7 @@ package scan
 
 import (
 	"context"
+	"errors"
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
@@ -42,6 +43,10 @@ func FindWriters(ctx context.Context, reader Reader, topics []string) (map[strin
 
 func addWriters(ctx context.Context, reader Reader, topics []string, byTopic map[string]Writers) error {
 	partitions, err := reader.Partitions(ctx, topics...)
+	if refused, ok := errors.AsType[*rdkafka.TopicError](err); ok && !rdkafka.IsTransient(err) {
+		byTopic[refused.Topic] = Writers{Unreadable: err}
+		return addWriters(ctx, reader, slicesx.Without(topics, refused.Topic), byTopic)
+	}
 	if err != nil {
 		return err
 	}

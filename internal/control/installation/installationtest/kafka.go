@@ -3,11 +3,14 @@ package installationtest
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/kafka/scan"
+	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
@@ -82,6 +85,10 @@ func (k *Kafka) Partitions(ctx context.Context, topics ...string) (found []group
 
 	out, _ := k.Messages.Open(ctx) // it never fails
 	published, err := out.FetchTopics(ctx, topics)
+	if refused := sink.RefusedTopics(err); refused != nil {
+		return nil, &rdkafka.TopicError{Topic: slices.Min(slices.Collect(maps.Keys(refused))), Err: err}
+	}
+
 	for _, t := range published {
 		for number, end := range t.Ends {
 			p := group.Partition{Topic: t.Name, ID: t.ID, Number: int32(number), End: end}
