@@ -5,7 +5,7 @@
 // are bounded, librdkafka's overhead included. While Kafka is unreachable, Publish
 // waits and reports that through Options.Notify; it never drops a message. A
 // broker never creates a topic with its own defaults, and a producer is never used
-// again after a failure.
+// again after a failure that leaves a record's fate in doubt.
 //
 // A Sink has two goroutines. The caller's goroutine, inside Publish, owns the Sink and hands
 // records to librdkafka, several hundred per call. The watcher goroutine runs from Open to Close,
@@ -53,6 +53,8 @@ type Options struct {
 	InFlight int64
 	// Health must be the same for a Sink and the Sinks that replace it. nil means a new one.
 	Health *Health
+	// WithTombstones, if set, returns the topics that get tombstones, and so are created compacted.
+	WithTombstones func() []Topic
 }
 
 // Sink publishes to Kafka. It is not safe for concurrent use.
@@ -76,6 +78,8 @@ type Sink struct {
 	stall    stall
 	batch    batch
 	wide     wideState
+
+	largestAccepted map[string]int // bytes of key and value, by topic; see oversized.go
 }
 
 // Open starts a producer without waiting for Kafka. If librdkafka rejects the settings, Open
@@ -94,6 +98,9 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 
 	if opts.Notify == nil {
 		opts.Notify = func(error) {}
+	}
+	if opts.WithTombstones == nil {
+		opts.WithTombstones = func() []Topic { return nil }
 	}
 	opts.Logger = cmp.Or(opts.Logger, slog.New(slog.DiscardHandler))
 	opts.Health = cmp.Or(opts.Health, &Health{})
@@ -120,11 +127,12 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 		appended:         opts.Appended,
 		maxInFlightBytes: opts.InFlight,
 		producer:         producer,
-		admin:            &topicAdmin{admin, cfg, opts.Logger},
+		admin:            &topicAdmin{admin, cfg, opts.Logger, opts.WithTombstones},
 		files:            files,
 		window:           newInFlightWindow(),
 		watcherDone:      make(chan struct{}),
 		topics:           make(map[string]*rdkafka.Topic),
+		largestAccepted:  make(map[string]int),
 		health:           opts.Health,
 		wide:             wideState{topics: map[string]*wideTopic{}, refreshed: time.Now()},
 	}

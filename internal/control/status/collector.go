@@ -256,6 +256,9 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 		if m.Topics != nil {
 			shown.Warnings = slices.Concat(shown.Warnings, m.Topics.Warnings(topics))
 		}
+		if m.RefusedTopics != nil {
+			shown.Warnings = slices.Concat(shown.Warnings, m.RefusedTopics())
+		}
 		if i == 0 && c.NameNotes != nil {
 			shown.Notes = slices.Concat(shown.Notes, c.NameNotes())
 		}
@@ -320,7 +323,9 @@ func (c *Collector) PipelineMetrics() map[string]api.PipelineMetrics {
 	for _, m := range c.Pipelines {
 		// Only the leader reports the retained WAL size; a former leader's value is stale.
 		if cluster.IsLeader(state) {
-			all[m.Name] = api.PipelineMetrics{RetainedBytes: m.Source.RetainedBytes(), Cascades: cascadesOf(m.Source)}
+			all[m.Name] = api.PipelineMetrics{
+				RetainedBytes: m.Source.RetainedBytes(), UnlimitedWAL: warnsOfUnlimitedWAL(m.Source), Cascades: cascadesOf(m.Source),
+			}
 		}
 	}
 
