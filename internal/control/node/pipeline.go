@@ -65,6 +65,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 
 	producers := kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime, Health: &kafka.Health{}}
+	producers.WithTombstones = func() []kafka.Topic { return topicsWithTombstones(router, source.Tables()) }
 	neighbors := topicNeighbors{node: n, pipeline: p.Name, router: router}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
 
@@ -143,6 +144,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Backfills:      stored,
 		Topics:         topics,
 		Names:          names,
+		RefusedTopics:  pipe.RefusedTopics,
 		Outlet:         outlet,
 		SlowedBy:       n.slowedBy(producers.Health),
 		Router:         router,

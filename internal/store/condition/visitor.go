@@ -51,7 +51,7 @@ func (t *Text) textForVisitor() (public Text, known bool) {
 }
 
 func (t *Text) withoutDetails() Text {
-	public := Text{What: t.What, Risk: t.Risk, Fix: t.Fix, Redacted: t.Details() != ""}
+	public := Text{What: t.What, Risk: t.Risk, Redacted: t.Details() != ""}.WithFix(t.FixSteps())
 	if faultHasPublicSentences(t.Reason) {
 		public.Reason = t.Reason
 	}
@@ -146,6 +146,7 @@ func sentencesOfFault(kind kafkasync.FaultKind) (what, fix string) {
 		faultkind.AwaitsResume:  {"an error needs an operator's decision"},
 		faultkind.NameTaken:     {"another installation owns the config file's name"},
 		faultkind.TopicTaken:    {"a topic has another writer's records"},
+		faultkind.UnlimitedWAL:  {"Postgres retains much WAL, without a limit", "set max_slot_wal_keep_size"},
 		faultkind.View:          {"the store's table is a view"},
 		faultkind.AwaitsReindex: {"the running reindex has to finish first"},
 
