@@ -181,7 +181,7 @@ func (p *Pipeline) retryRefusedTopics(ctx context.Context, lease Lease, gate *to
 			continue
 		}
 
-		existing := slicesx.WithoutFunc(lease.CapturedTables(), source.Coverage.IsDropped)
+		existing := source.PublishedTables(lease.CapturedTables())
 		topics := gate.forgetRefusalsExcept(p.cfg.Carried(source.TablesOf(existing)))
 
 		out, err := p.cfg.OpenSink(ctx)
