@@ -17,14 +17,19 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// maintainInterval is the interval at which the leader checks the members.
-const maintainInterval = 100 * time.Millisecond
+const (
+	// maintainInterval is the interval at which the leader checks the members while some need work.
+	maintainInterval = 100 * time.Millisecond
+	// settledInterval is that interval otherwise. A join ends the pause.
+	settledInterval = 10 * time.Second
+)
 
 // membership changes the cluster's members. It is used on the leader only.
 type membership struct {
 	node *Node
 
-	mu wait.Mutex // held while the Raft configuration is being changed
+	mu     wait.Mutex    // held while the Raft configuration is being changed
+	joined chan struct{} // wakes maintainWhileLeader
 }
 
 // add allows a node to join: see Node.AddMember.
@@ -133,6 +138,8 @@ func (m *membership) admitNode(ctx context.Context, r *raft.Raft, id, incarnatio
 		return err
 	}
 
+	defer wait.Notify(m.joined)
+
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	members := m.node.addressOverrides.membersWithCurrentAddresses(r)
@@ -216,16 +223,32 @@ func (m *membership) joinRefusedFault(ctx context.Context, id, address string) e
 // previous leader left behind. A member becomes stale when its node rejoins with a new data
 // directory.
 func (m *membership) maintainWhileLeader(ctx context.Context, r *raft.Raft, self raft.Server, ended <-chan struct{}) {
-	for {
+	for pause := maintainInterval; ; {
 		select {
 		case <-ended:
 			return
-		case <-time.After(maintainInterval):
+		case <-m.joined:
+		case <-time.After(pause):
 		}
+
 		if err := m.promoteAndPruneMembers(ctx, r, self); err != nil {
 			m.node.cfg.Logger.Debug("managing cluster membership failed", "err", err)
 		}
+
+		pause = maintainInterval
+		if isSettled(r.GetConfiguration().Configuration().Servers, self) {
+			pause = settledInterval
+		}
 	}
+}
+
+// isSettled reports whether promoteAndPruneMembers has nothing to do until a node joins.
+func isSettled(members []raft.Server, self raft.Server) bool {
+	return !slices.ContainsFunc(members, func(member raft.Server) bool {
+		last, _ := newestMemberOfNode(members, nodeIDOf(member.ID))
+		isLearner := member.Suffrage != raft.Voter && !isAwaitingJoin(member)
+		return last.ID != member.ID || isLearner || member.ID == self.ID && member.Address != self.Address
+	})
 }
 
 // promoteAndPruneMembers runs one round of maintainWhileLeader: it removes stale members, corrects

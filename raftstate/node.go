@@ -93,7 +93,7 @@ func New(cfg Config) (*Node, error) {
 	}
 	n.gate = &gate{cfg: n.cfg, identifyMember: n.identifyMember}
 	n.caller = &peerClient{cfg: n.cfg, gate: n.gate, cluster: n.localClusterID}
-	n.membership = &membership{node: n}
+	n.membership = &membership{node: n, joined: make(chan struct{}, 1)}
 	return n, nil
 }
 
