@@ -16,6 +16,6 @@ func (n *Node) Consumers() string {
 
 // SaveConsumers replaces the consumer groups, and returns once a quorum has stored them.
 func (n *Node) SaveConsumers(ctx context.Context, encoded string) error {
-	_, err := n.propose(ctx, state.ConsumersBucket().Put(consumersKey, encoded))
+	_, err := n.proposeAsPatch(ctx, state.ConsumersBucket().Put(consumersKey, encoded))
 	return err
 }
