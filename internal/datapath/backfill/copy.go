@@ -263,8 +263,8 @@ func (c *copier) mayReplicaLackChanges(bf *Backfill) func(*kafkasync.Message) bo
 		caused = bf.Began
 	}
 
-	// An initial snapshot follows no change, and a touch has only some rows.
-	if bf.RepairsLostChanges() {
+	// An initial snapshot follows no change, and the publisher remembers the few rows of a Touch.
+	if bf.RepairsLostChanges() || bf.Kind == TouchAll {
 		c.lastRepairs[bf.Table] = timex.Later(bf.Began, c.lastRepairs[bf.Table])
 	}
 	caused = timex.Later(caused, c.lastRepairs[bf.Table])

@@ -24,8 +24,13 @@ func (w *worker) restartRowCounts(ctx context.Context, turns []*turn) error {
 
 	counts := map[string]source.RowCount{}
 	for _, t := range turns {
-		if b := t.complete; b != nil && b.Kind.resendsTable() {
-			counts[b.Table] = source.RowCount{Rows: b.rowsAtEnd(out.RowCount(b.Table).Rows), Measured: isCurrent}
+		b := t.complete
+		if b == nil {
+			continue
+		}
+
+		if count := out.RowCount(b.Table); b.Kind.resendsTable() || b.givesFirstCount(count) {
+			counts[b.Table] = source.RowCount{Rows: b.rowsAtEnd(count.Rows), Measured: isCurrent}
 		}
 	}
 
@@ -33,6 +38,12 @@ func (w *worker) restartRowCounts(ctx context.Context, turns []*turn) error {
 		return nil
 	}
 	return out.RestartRowCounts(ctx, counts)
+}
+
+// givesFirstCount reports whether a consumer's rebuild is the only measure of its table, as with
+// "backfill: off". It never lowers a count, because the other consumers have had no sweep.
+func (b *Backfill) givesFirstCount(count source.RowCount) bool {
+	return b.Kind == Rebuild && b.Tenants == nil && !count.Measured && b.Rows > count.Rows
 }
 
 // rowsAtEnd returns the size of a complete backfill's table. The backfill has seen any part of the

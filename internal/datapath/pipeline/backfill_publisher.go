@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink"
 )
@@ -129,6 +130,10 @@ func (p *BackfillPublisher) ReserveAfterChanges(ctx context.Context) (int64, err
 func (p *BackfillPublisher) Publish(ctx context.Context, messages []kafkasync.Message, minDuration time.Duration) error {
 	began := time.Now()
 	parts := slices.Collect(slices.Chunk(messages, partSize))
+
+	// The rows that a touch has found are changes too, which a later backfill would outrank.
+	isChange := func(m kafkasync.Message) bool { return m.Delay > 0 && m.Op != kafkasync.Refreshed }
+	p.recentlyChanged.add(slicesx.Filter(messages, isChange), began)
 
 	for i, part := range parts {
 		partBegan := time.Now()

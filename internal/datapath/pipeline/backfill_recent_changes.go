@@ -3,6 +3,7 @@ package pipeline
 import (
 	"context"
 	"hash/maphash"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -185,13 +186,14 @@ func (t *recentTombstones) dropDeletedRowsOfTopic(messages []kafkasync.Message) 
 //  3. The change has a lower sequence number than the backfill's message. A consumer that uses
 //     sequence numbers as versions therefore rejects the correction.
 //
-// A false positive only costs an extra delay message. Only one goroutine may add rows, but
-// mayContain is safe for concurrent use.
+// A false positive only costs an extra delay message. It is safe for concurrent use.
 type recentlyChangedRows struct {
 	seed          maphash.Seed
 	recent, older atomic.Pointer[rowSet]
-	rotatedAt     time.Time
-	longest       time.Duration // the longest delay of a message so far
+
+	adding    sync.Mutex
+	rotatedAt time.Time
+	longest   time.Duration // the longest delay of a message so far
 }
 
 // rowSet is a bit set indexed by the hash of a row.
@@ -206,6 +208,9 @@ func newRecentlyChangedRows() *recentlyChangedRows {
 
 // add puts the row of each message into the set, if the message will be resent after a delay.
 func (c *recentlyChangedRows) add(messages []kafkasync.Message, now time.Time) {
+	c.adding.Lock()
+	defer c.adding.Unlock()
+
 	table := ""
 	for i := range messages {
 		delay := messages[i].Delay
