@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // GroupQuery selects consumer groups.
@@ -21,6 +22,11 @@ type GroupQuery struct {
 	// Expected names the groups that are inspected first, even if no broker lists them. Those that
 	// the previous call found are expected too.
 	Expected []string
+
+	// GroupListing.Assigned is wanted for the groups in Describe, and for those that lag in one of the
+	// topics in MayBeLeft.
+	Describe  []string
+	MayBeLeft map[string]bool
 }
 
 // GroupListing is the result of a GroupQuery. Each expected group is in one of its first four
@@ -32,6 +38,10 @@ type GroupListing struct {
 	Missing    map[string]bool
 	Denied     []string // the groups that this client may not describe
 	Unanswered []string // the groups about which nothing has been learned
+
+	// Assigned holds, for the groups that the query asks about, the topics of their members. It lacks
+	// a group that cannot be described, such as a streams group.
+	Assigned map[string]map[string]bool
 
 	// ShareTopics holds the topics that share groups read. It must not be modified.
 	ShareTopics map[string]bool
@@ -132,7 +142,43 @@ func (g *Groups) find(ctx context.Context, q GroupQuery) (GroupListing, error) {
 	if found.Groups, err = g.computeLags(ctx, readers); err != nil {
 		return GroupListing{}, err
 	}
+
+	found.Assigned = g.assignedTopics(ctx, q.GroupsToDescribe(&found))
 	return found, nil
+}
+
+// GroupsToDescribe returns the groups of a listing that may have members, and whose assignment is
+// wanted.
+func (q GroupQuery) GroupsToDescribe(l *GroupListing) []string {
+	names := slicesx.Filter(q.Describe, func(name string) bool { return l.Missing[name] })
+	isInDoubt := func(t GroupTopic) bool { return q.MayBeLeft[t.Topic] && t.Behind > 0 }
+
+	for _, g := range l.Groups {
+		if g.Running && (slices.Contains(q.Describe, g.Name) || slices.ContainsFunc(g.Topics, isInDoubt)) {
+			names = append(names, g.Name)
+		}
+	}
+	return names
+}
+
+func (g *Groups) assignedTopics(ctx context.Context, groups []string) map[string]map[string]bool {
+	if len(groups) == 0 {
+		return nil
+	}
+
+	assigned := map[string]map[string]bool{}
+	for _, name := range groups {
+		described, err := g.groups.Describe(ctx, name)
+		if err != nil {
+			continue
+		}
+
+		assigned[name] = map[string]bool{}
+		for partition := range described.Owners {
+			assigned[name][partition.Topic] = true
+		}
+	}
+	return assigned
 }
 
 // addExpected adds an expected group for which no offsets were returned.

@@ -92,6 +92,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	n.events = events.New(n.raft, func(ctx context.Context) (api.Status, error) { return n.report.ClusterStatus(ctx) }, log)
 
 	consumers := roster.New(n.raft, n.raft, n.pipelines, log)
+	consumers.LastingAfter = parts.Timing.LastingAfter
 	n.report = status.New(status.Config{
 		Name:           cfg.Name,
 		Peers:          n.raft,

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/control/roster"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 )
 
@@ -14,6 +15,7 @@ type Timing struct {
 	CheckTopicsEvery  time.Duration // see pipeline.Config
 	Retention         time.Duration // see embedded.Config
 	RoutineEvery      time.Duration // see backfill.Pacing
+	LastingAfter      time.Duration // see roster.LastingAfter
 	Backfill          backfill.Timing
 }
 
@@ -27,6 +29,7 @@ func DefaultTiming() Timing {
 		CheckTopicsEvery:  interval,
 		Retention:         retention,
 		RoutineEvery:      routineEvery,
+		LastingAfter:      roster.LastingAfter,
 		Backfill:          backfill.Timing{QuietFor: interval, RetryRefusedAfter: interval},
 	}
 }

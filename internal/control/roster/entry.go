@@ -39,6 +39,9 @@ type topicEntry struct {
 
 	Rebuild      rebuildState `json:"rebuild,omitempty"`
 	RebuildSince time.Time    `json:"rebuild_since,omitzero"` // when it became due, unread or failed
+
+	// OwedTruncates takes the place of Loss while the topic is vacant: see truncates.go.
+	OwedTruncates bool `json:"owed_truncates,omitempty"`
 }
 
 func (t *topicEntry) clearLoss() {
@@ -135,17 +138,22 @@ func (e *entry) addTopics(polled []kafka.GroupTopic, room int) int {
 }
 
 // observe compares the entry's topics with a poll. s is nil if the group has no offsets for any.
-func (e *entry) observe(s *sighting, published map[string]bool, now time.Time) {
+func (e *entry) observe(groupName string, s *sighting, poll *Poll, now time.Time) {
 	for name, t := range e.Topics {
 		switch polled := s.topic(name); {
 		case polled != nil && polled.Outdated:
 		case polled != nil:
 			t.observe(s, polled, now)
-		case !e.Retired.IsZero() || !published[name] && t.Loss == "":
+		case !e.Retired.IsZero() || !poll.Published[name] && t.Loss == "":
 			delete(e.Topics, name)
 			continue
+		case t.Loss == api.OffsetsGone && t.isRebuilding() && poll.Assigned[groupName][name]: // no commit yet
 		default:
 			t.lose(api.OffsetsGone, now)
+		}
+
+		if poll.Vacant[name] {
+			t.oweOnlyTruncates()
 		}
 		e.Topics[name] = t
 	}

@@ -308,7 +308,7 @@ func TestRoster_IgnoresLossesOfThrowawayGroup(t *testing.T) {
 		g := indexerGroup(false, offsets{6, 5, 9})
 		g.Name = "console-consumer-4711"
 
-		f.poll(2*lastingAfter, g)
+		f.poll(2*LastingAfter, g)
 		f.expectReport("")
 	})
 }

@@ -77,6 +77,25 @@ func (t *topicEntry) advanceRebuild(s *sighting, topic string, with rebuilder, n
 	}
 }
 
+// advanceRebuildsWithoutOffsets serves a client that commits nothing until it gets a message, which
+// on a quiet table may take for ever. Its assignment shows that it still wants a topic, and after
+// two polls it has chosen its offsets. s may be nil.
+func (e *entry) advanceRebuildsWithoutOffsets(group string, s *sighting, wasAssigned, isAssigned map[string]bool, with rebuilder, now time.Time) {
+	for topic, t := range e.Topics {
+		if t.Loss != api.OffsetsGone || !isAssigned[topic] || s.topic(topic) != nil {
+			continue
+		}
+
+		switch {
+		case t.Rebuild == rebuildSending:
+			t.awaitBackfills(group, topic, with, now)
+		case t.Rebuild == "" && wasAssigned[topic] && isAutomatic(with.tablesOf(topic)):
+			t.setRebuild(rebuildDue, now)
+		}
+		e.Topics[topic] = t
+	}
+}
+
 func isAutomatic(tables []table) bool {
 	return len(tables) > 0 && slicesx.All(tables, func(t table) bool { return t.automatic })
 }

@@ -3,7 +3,8 @@
 //
 // The leader polls the groups, and passes each result to Roster.Update (update.go). sighting.go and
 // loss.go compare a poll with the one before, entry.go is what Raft stores of a group, rebuild.go
-// decides when a rebuild is due, and rebuilder.go starts its backfills.
+// decides when a rebuild is due, and rebuilder.go starts its backfills. truncates.go does the same
+// for a topic whose tables are all dropped.
 package roster
 
 import (
@@ -19,6 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
 // The bounds of the roster in Raft. Further groups and topics are not remembered.
@@ -39,12 +41,15 @@ type Store interface {
 // the messages, and most clients then skip ahead in silence. Once such a group runs, the Roster has
 // all rows resent to it.
 type Roster struct {
+	LastingAfter time.Duration // may be changed before the first poll
+
 	store        Store
 	newRebuilder func() rebuilder // for one poll
 	log          *slog.Logger
 
 	editing wait.Mutex
 	seen    map[string]*sighting // the groups of the last poll; only the polling goroutine uses it
+	last    kafka.GroupListing   // that poll itself
 }
 
 type entrySet map[string]entry
@@ -52,7 +57,7 @@ type entrySet map[string]entry
 // New returns the Roster of the groups that read the topics of some pipelines.
 func New(store Store, peers cluster.Peers, pipelines supervisor.Pipelines, log *slog.Logger) *Roster {
 	newRebuilder := func() rebuilder { return &pipelineRebuilder{peers: peers, pipelines: pipelines} }
-	return &Roster{store: store, newRebuilder: newRebuilder, log: log}
+	return &Roster{LastingAfter: LastingAfter, store: store, newRebuilder: newRebuilder, log: log}
 }
 
 // load returns the stored entries. A corrupt value counts as empty, and later polls refill it.
@@ -97,7 +102,7 @@ func (r *Roster) Names() []string { return slices.Sorted(maps.Keys(r.load())) }
 
 // EndTerm forgets the last poll when this node stops leading. Offsets from one term must not be
 // compared with those of a later one, because the consumers read on in between.
-func (r *Roster) EndTerm() { r.seen = nil }
+func (r *Roster) EndTerm() { r.seen, r.last = nil, kafka.GroupListing{} }
 
 // Expired returns the groups that have lost offsets or unread messages, sorted by name.
 func (r *Roster) Expired() (found []api.ExpiredConsumer) {

@@ -30,6 +30,7 @@ type fixture struct {
 
 	published map[string]bool
 	gone      map[string]bool
+	vacant    map[string]bool
 	listed    []kafka.Group
 	others    kafka.GroupListing // an unlisted group that is not in there has no offsets
 	backfills []backfill.Backfill
@@ -53,7 +54,7 @@ func withRoster(t *testing.T, test func(f *fixture)) {
 }
 
 func (f *fixture) changeLeader() {
-	f.roster = &Roster{store: f, newRebuilder: func() rebuilder { return f }, log: slog.New(slog.DiscardHandler)}
+	f.roster = &Roster{LastingAfter: LastingAfter, store: f, newRebuilder: func() rebuilder { return f }, log: slog.New(slog.DiscardHandler)}
 }
 
 func (*fixture) ConfirmLeadership(context.Context) error { return nil }
@@ -88,7 +89,7 @@ func (f *fixture) poll(d time.Duration, groups ...kafka.Group) {
 	f.listed = groups
 
 	for end := time.Now().Add(d); time.Now().Before(end); <-time.After(PollEvery) {
-		poll := &Poll{GroupListing: f.list(), Published: f.published, Gone: f.gone}
+		poll := &Poll{GroupListing: f.list(), Published: f.published, Gone: f.gone, Vacant: f.vacant}
 
 		var err error
 		f.unwatched, err = f.roster.Update(f.t.Context(), poll)
@@ -173,7 +174,7 @@ func TestRoster_RemembersGroupThatCommitsWithoutMembers(t *testing.T) {
 		for run := range int64(3) {
 			nightly := groupOf("nightly", "", false)
 			nightly.Topics[0].Done = run
-			f.poll(lastingAfter, nightly)
+			f.poll(LastingAfter, nightly)
 		}
 
 		f.poll(time.Minute)

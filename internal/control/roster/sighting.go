@@ -84,18 +84,18 @@ func (s *sighting) wasJustActive(now time.Time) bool {
 }
 
 const (
-	// lastingAfter is how long a group must be in use to be more than an experiment.
-	lastingAfter = time.Hour
+	// LastingAfter is how long a group must be in use to be more than an experiment.
+	LastingAfter = time.Hour
 	maxGroupName = 255
 )
 
 // isLasting reports whether the group is worth remembering.
-func (s *sighting) isLasting() bool {
+func (s *sighting) isLasting(after time.Duration) bool {
 	if name := s.group.Name; len(name) > maxGroupName || !utf8.ValidString(name) || group.IsGeneratedName(name) {
 		return false
 	}
 
-	usedForLong := s.active && s.at.Sub(s.firstActive) >= lastingAfter
+	usedForLong := s.active && s.at.Sub(s.firstActive) >= after
 	return usedForLong || slices.ContainsFunc(s.group.Topics, wantsEveryMessage)
 }
 

@@ -3,6 +3,7 @@ package roster
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -16,8 +17,10 @@ import (
 type Poll struct {
 	kafka.GroupListing
 
-	Published map[string]bool // the topics that tables are published to
+	Published map[string]bool // the topics that tables are published to, and the vacant ones
 	Gone      map[string]bool // those of dropped tables; others may still be published to them
+	// Vacant holds the topics that have no table left, but a dropped table's truncate, now or later.
+	Vacant map[string]bool
 }
 
 // Unwatched holds the groups whose losses the roster would miss.
@@ -64,18 +67,24 @@ func (r *Roster) Update(ctx context.Context, poll *Poll) (left Unwatched, _ erro
 	err := r.edit(ctx, func(entries entrySet) {
 		entries.forgetLossesOf(func(topic string) bool { return poll.Gone[topic] && !poll.Published[topic] })
 		for name, exists := range poll.Missing {
-			entries.noteMissing(name, exists, r.seen[name], poll.Published, now)
+			entries.noteMissing(name, exists, r.seen[name], poll, now)
 		}
 		left.Denied = entries.noteDenied(poll.Denied)
-		left.Unremembered = entries.notePresent(poll, seen, with, now)
+		left.Unremembered = r.notePresent(entries, poll, seen, with, now)
+
+		for name, topics := range poll.Assigned {
+			e := entries[name]
+			e.advanceRebuildsWithoutOffsets(name, seen[name], r.last.Assigned[name], topics, with, now)
+		}
 	})
 	if err != nil { // r.seen stays, so that the next poll finds the same losses
 		return Unwatched{}, fmt.Errorf("remembering the consumer groups: %w", err)
 	}
 
-	r.seen = seen
+	existed := r.last.Missing
+	r.seen, r.last = seen, poll.GroupListing
 	r.logNewReports(ctx, reported)
-	return left, r.startDueRebuilds(ctx, with)
+	return left, errors.Join(r.startDueRebuilds(ctx, with), r.repeatTruncates(ctx, existed, with))
 }
 
 func (r *Roster) logNewReports(ctx context.Context, before []api.ExpiredConsumer) {
@@ -104,7 +113,7 @@ func (entries entrySet) forgetLossesOf(isGone func(topic string) bool) {
 
 // noteMissing updates the entry of a group without offsets for any published topic. exists says
 // whether the group has members or other offsets. last may be nil.
-func (entries entrySet) noteMissing(name string, exists bool, last *sighting, published map[string]bool, now time.Time) {
+func (entries entrySet) noteMissing(name string, exists bool, last *sighting, poll *Poll, now time.Time) {
 	e, known := entries[name]
 	if !known {
 		return
@@ -114,13 +123,13 @@ func (entries entrySet) noteMissing(name string, exists bool, last *sighting, pu
 	case e.Expired.IsZero() && !exists && last.wasJustActive(now):
 		e = entry{}
 	case len(e.Topics) > 0:
-		e.observe(nil, published, now)
+		e.observe(name, nil, poll, now)
 	case !e.Expired.IsZero() || e.Retired.IsZero() && !exists: // its topics are not known
 		e = entry{Expired: cmp.Or(e.Expired, now)}
 	}
 
 	entries[name] = e
-	if e.Expired.IsZero() {
+	if e.Expired.IsZero() && len(e.topicsOwedTruncates()) == 0 {
 		delete(entries, name)
 	}
 }
@@ -141,7 +150,7 @@ func (entries entrySet) noteDenied(names []string) (denied []string) {
 
 // notePresent updates the entries of the groups that have offsets. It returns how many of those
 // groups did not fit.
-func (entries entrySet) notePresent(poll *Poll, seen map[string]*sighting, with rebuilder, now time.Time) (unremembered int) {
+func (r *Roster) notePresent(entries entrySet, poll *Poll, seen map[string]*sighting, with rebuilder, now time.Time) (unremembered int) {
 	room := maxTopics
 	for _, e := range entries {
 		room -= len(e.Topics)
@@ -150,7 +159,7 @@ func (entries entrySet) notePresent(poll *Poll, seen map[string]*sighting, with 
 	for i := range poll.Groups {
 		s := seen[poll.Groups[i].Name]
 		e, known := entries[s.group.Name]
-		if !known && !s.isLasting() {
+		if !known && !s.isLasting(r.LastingAfter) {
 			continue
 		}
 		if !known && len(entries) >= maxGroups {
@@ -161,7 +170,7 @@ func (entries entrySet) notePresent(poll *Poll, seen map[string]*sighting, with 
 		if room = e.addTopics(s.group.Topics, max(0, room)); room < 0 {
 			unremembered++
 		}
-		e.observe(s, poll.Published, now)
+		e.observe(s.group.Name, s, poll, now)
 		e.advanceRebuilds(s, with, now)
 		if s.active && now.Sub(e.Retired) > windDown {
 			e.Retired = time.Time{}

@@ -78,7 +78,7 @@ func TestStatus_SaysWhetherConsumerListIsKnown(t *testing.T) {
 	r, _ := newLeader("t")
 	r.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
 	for _, away := range []error{nil, errors.New("Kafka is away")} {
-		r.consumers.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) {
+		r.consumers.ask = func(context.Context, kafka.GroupQuery) (kafka.GroupListing, error) {
 			return kafka.GroupListing{}, away
 		}
 		if err := r.consumers.pollOnce(t.Context()); !errors.Is(err, away) {

@@ -12,7 +12,7 @@ import (
 func TestGroupWithoutMembers_RunsWhileItsOffsetsKeepAdvancing(t *testing.T) {
 	withMonitor(t, 1, func(m *monitored) {
 		var done int64
-		m.monitor.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) {
+		m.monitor.ask = func(context.Context, kafka.GroupQuery) (kafka.GroupListing, error) {
 			return kafka.GroupListing{Groups: []kafka.Group{{Name: "flink", Topics: []kafka.GroupTopic{{Topic: "products", Done: done}}}}}, nil
 		}
 

@@ -46,6 +46,7 @@ func withMonitor(t *testing.T, partitions int, test func(m *monitored)) {
 
 		m.monitor = &consumerMonitor{
 			topics:   func() map[string]bool { return map[string]bool{"products": true} },
+			vacant:   func() map[string]bool { return map[string]bool{} },
 			ask:      m.list,
 			remember: func(context.Context, roster.Poll) (roster.Unwatched, error) { return roster.Unwatched{}, nil },
 			log:      slog.New(slog.DiscardHandler),
@@ -56,7 +57,7 @@ func withMonitor(t *testing.T, partitions int, test func(m *monitored)) {
 	})
 }
 
-func (m *monitored) list(ctx context.Context, _ map[string]bool) (listing kafka.GroupListing, _ error) {
+func (m *monitored) list(ctx context.Context, _ kafka.GroupQuery) (listing kafka.GroupListing, _ error) {
 	partitions, err := m.scanner.Partitions(ctx, "products")
 	for name, offset := range m.offsets {
 		t := kafka.GroupTopic{Topic: "products", Next: map[int32]int64{}, Ends: map[int32]int64{}, Reports: map[int32]group.Report{}}
@@ -268,6 +269,30 @@ func TestDeadLetters_AreProblemUntilResolved(t *testing.T) {
 		bury("indexer", "4")
 		m.wantProblem(roster.PollEvery, "cannot be read", "grant kafkasync's Kafka user the operation Read on the topic dead")
 	})
+}
+
+func TestConsumerMonitor_ShowsTopicOfDroppedTableOnlyWhileItIsAssigned(t *testing.T) {
+	for _, isAssigned := range []bool{false, true} {
+		withMonitor(t, 1, func(m *monitored) {
+			m.publish(kafkasync.Message{})
+			m.monitor.topics, m.monitor.vacant = m.monitor.vacant, m.monitor.topics
+			m.monitor.ask = func(ctx context.Context, q kafka.GroupQuery) (kafka.GroupListing, error) {
+				listing, err := m.list(ctx, q)
+				listing.Assigned = map[string]map[string]bool{}
+				for _, name := range q.GroupsToDescribe(&listing) {
+					listing.Assigned[name] = map[string]bool{"products": isAssigned}
+				}
+				return listing, err
+			}
+
+			if err := m.monitor.pollOnce(m.t.Context()); err != nil {
+				m.t.Fatal(err)
+			}
+			if got := m.monitor.status(); len(got) > 0 != isAssigned {
+				m.t.Errorf("got the consumers %+v, want one only if the topic is assigned (%t)", got, isAssigned)
+			}
+		})
+	}
 }
 
 func TestDeadLetters_ClosedOnesAreDeletedByOwnerWithACL(t *testing.T) {

@@ -32,7 +32,8 @@ const pollPauseFactor = 10
 type consumerMonitor struct {
 	leads    func() bool
 	topics   func() map[string]bool // the topics to which tables are published
-	ask      func(ctx context.Context, topics map[string]bool) (kafka.GroupListing, error)
+	vacant   func() map[string]bool // see roster.Poll.Vacant
+	ask      func(context.Context, kafka.GroupQuery) (kafka.GroupListing, error)
 	release  func()              // drops what ask and remember keep between polls
 	onGroups func([]kafka.Group) // may be nil
 	remember func(context.Context, roster.Poll) (roster.Unwatched, error)
@@ -104,7 +105,9 @@ func (c *consumerMonitor) run(ctx context.Context) {
 // request fails, it discards the previous lag figures, because unchanging figures would look like a
 // stalled consumer.
 func (c *consumerMonitor) pollOnce(ctx context.Context) error {
-	topics := c.topics()
+	published, vacant := c.topics(), c.vacant()
+	topics := maps.Clone(vacant)
+	maps.Copy(topics, published)
 	if len(topics) == 0 {
 		return nil
 	}
@@ -112,7 +115,7 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	asking, cancel := context.WithTimeout(ctx, roster.PollTimeout)
 	defer cancel()
 	asked := time.Now()
-	listing, err := c.ask(asking, topics)
+	listing, err := c.ask(asking, kafka.GroupQuery{Topics: topics, MayBeLeft: vacant})
 	if err != nil {
 		c.found.Store(nil)
 		c.noteUnchecked(&kafka.GroupListing{Err: err}, roster.Unwatched{}, asked)
@@ -122,23 +125,39 @@ func (c *consumerMonitor) pollOnce(ctx context.Context) error {
 	c.shareTopics.Store(&listing.ShareTopics)
 	c.memberless = c.memberless.markRunning(listing.Groups, time.Now())
 
+	shown := withoutLeftTopics(&listing, published)
 	isAnswered := func(g kafka.Group) bool { return !slices.Contains(listing.Unanswered, g.Name) }
-	c.last = slices.Concat(listing.Groups, slicesx.WithoutFunc(c.last, isAnswered))
+	c.last = slices.Concat(shown, slicesx.WithoutFunc(c.last, isAnswered))
 	if c.onGroups != nil {
 		c.onGroups(c.last)
 	}
 
 	if listing.IsComplete() { // otherwise the slowest consumer may be absent
 		before := cmp.Or(c.read.Load(), &roster.Progress{})
-		c.read.Store(new(before.Update(listing.Groups, asked)))
+		c.read.Store(new(before.Update(shown, asked)))
 	}
 
 	polled := time.Now()
-	left, err := c.remember(ctx, roster.Poll{GroupListing: listing, Published: topics})
+	left, err := c.remember(ctx, roster.Poll{GroupListing: listing, Published: topics, Vacant: vacant})
 	c.readTopics(ctx)
-	c.update(listing.Groups, polled)
+	c.update(shown, polled)
 	c.noteUnchecked(&listing, left, asked)
 	return cmp.Or(err, listing.Err)
+}
+
+// withoutLeftTopics keeps an unpublished topic only for the groups that are still trying to read it.
+// A consumer that has left the topic before its table was dropped never reads the truncate.
+func withoutLeftTopics(listing *kafka.GroupListing, published map[string]bool) (kept []kafka.Group) {
+	for _, g := range listing.Groups {
+		isLeft := func(t kafka.GroupTopic) bool { return !published[t.Topic] && !listing.Assigned[g.Name][t.Topic] }
+		if slices.ContainsFunc(g.Topics, isLeft) {
+			if g.Topics = slicesx.WithoutFunc(g.Topics, isLeft); len(g.Topics) == 0 {
+				continue
+			}
+		}
+		kept = append(kept, g)
+	}
+	return kept
 }
 
 // noteUnchecked publishes what a poll has missed.
@@ -299,7 +318,8 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 			}
 			return topics
 		},
-		ask: r.findGroups,
+		vacant: func() map[string]bool { return r.vacantTopics(r.Peers.Status()) },
+		ask:    r.findGroups,
 	}
 }
 
@@ -312,13 +332,11 @@ func (c *Collector) releaseGroups() {
 	}
 }
 
-func (c *Collector) findGroups(ctx context.Context, topics map[string]bool) (kafka.GroupListing, error) {
-	q := kafka.GroupQuery{
-		Topics: topics,
-		Skip:   func(group string) bool { return strings.HasPrefix(group, c.Name+"-delayer-") },
-	}
+func (c *Collector) findGroups(ctx context.Context, q kafka.GroupQuery) (kafka.GroupListing, error) {
+	q.Skip = func(group string) bool { return strings.HasPrefix(group, c.Name+"-delayer-") }
 	if c.Roster != nil {
 		q.Expected = c.Roster.Names()
+		q.Describe = slicesx.Map(c.Roster.Expired(), func(lost api.ExpiredConsumer) string { return lost.Group })
 	}
 	return c.Groups.Find(ctx, q)
 }

@@ -59,7 +59,7 @@ func TestConsumers_SayThatListingIsIncomplete(t *testing.T) {
 	r.consumers.onGroups = func(groups []kafka.Group) { passedOn = groups }
 
 	poll := func(listing kafka.GroupListing, failure error) *api.UncheckedConsumers {
-		r.consumers.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) { return listing, failure }
+		r.consumers.ask = func(context.Context, kafka.GroupQuery) (kafka.GroupListing, error) { return listing, failure }
 		if err := r.consumers.pollOnce(t.Context()); !errors.Is(err, failure) {
 			t.Fatalf("got %v, want %v", err, failure)
 		}

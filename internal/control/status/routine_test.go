@@ -42,7 +42,7 @@ func TestConsumedTopics_AssumesConsumersIfGroupsCannotBeListedForLong(t *testing
 	synctest.Test(t, func(t *testing.T) {
 		c, _ := newLeader("t")
 		c.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
-		c.consumers.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) {
+		c.consumers.ask = func(context.Context, kafka.GroupQuery) (kafka.GroupListing, error) {
 			return kafka.GroupListing{}, errors.New("access denied")
 		}
 
@@ -59,7 +59,7 @@ func TestConsumedTopics_AssumesConsumersIfGroupsCannotBeListedForLong(t *testing
 func TestConsumedTopics_IncludesThoseOfShareGroups(t *testing.T) {
 	c, _ := newLeader("t")
 	c.consumers.topics = func() map[string]bool { return map[string]bool{"t": true, "u": true} }
-	c.consumers.ask = func(context.Context, map[string]bool) (kafka.GroupListing, error) {
+	c.consumers.ask = func(context.Context, kafka.GroupQuery) (kafka.GroupListing, error) {
 		return kafka.GroupListing{ShareTopics: map[string]bool{"t": true}}, nil
 	}
 

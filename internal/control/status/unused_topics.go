@@ -2,6 +2,7 @@ package status
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -116,6 +117,38 @@ func addTopicsOf(topics map[string]bool, router *route.Router, tables []string) 
 			topics[t.Name] = true
 		}
 	}
+}
+
+// vacantTopics returns the topics without a captured table that have had a dropped table's truncate,
+// or await one.
+func (c *Collector) vacantTopics(state raftstate.Status) map[string]bool {
+	vacant := map[string]bool{}
+	isSent := func(table source.Coverage) bool { return table.Drop().State == source.DropSent }
+
+	for _, p := range state.Pipelines {
+		m := c.Pipelines.Find(p.Name)
+		if m == nil {
+			continue
+		}
+
+		for _, table := range slices.Concat(p.Dropped, slicesx.Filter(p.Settled, isSent)) {
+			if topic, ok := m.Router.TopicOf(table.Table); ok {
+				vacant[topic.Name] = true
+			}
+		}
+	}
+	if len(vacant) == 0 {
+		return vacant
+	}
+
+	covered := cluster.CapturedTables(state.Pipelines)
+	inUse := map[string]bool{}
+	for _, m := range c.Pipelines {
+		addTopicsOf(inUse, m.Router, covered[m.Name])
+	}
+
+	maps.DeleteFunc(vacant, func(topic string, _ bool) bool { return inUse[topic] })
+	return vacant
 }
 
 // goneTopics returns the topics of the tables that were dropped, and have not returned in time.

@@ -145,7 +145,10 @@ func (s *Cluster) Parts(cfg *config.Config) node.Dependencies {
 	host := &Host{}
 	s.Hosts[cfg.NodeID] = host
 
-	parts := node.ProductionDependencies(cfg)
+	// Only the settings are those of production. A dependency that has no fake stays nil, so no
+	// command can open a real client.
+	production := node.ProductionDependencies(cfg)
+	parts := node.Dependencies{Raft: production.Raft, Timing: production.Timing}
 	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source,
 		error,
 	) {
@@ -161,9 +164,7 @@ func (s *Cluster) Parts(cfg *config.Config) node.Dependencies {
 	parts.ReachKafka = s.Kafka.reach
 	parts.Groups, parts.StoreGroups = s.Kafka, s.Kafka
 	parts.Topics = &grouptest.Scanner{Kafka: s.Kafka.Topics}
-	parts.KafkaClusterID = nil
-	parts.RefuseUnknownGroup = nil // it would open a real client
-	if parts.Records != nil {
+	if !cfg.Embedded {
 		parts.Records = s.Kafka.Reader
 	}
 	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) {

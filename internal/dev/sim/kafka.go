@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/kafka/scan"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store"
@@ -208,6 +209,11 @@ func (k *Kafka) Find(_ context.Context, q kafka.GroupQuery) (kafka.GroupListing,
 			found.Missing[name] = k.HasMembers(name)
 		}
 	}
+
+	found.Assigned = map[string]map[string]bool{}
+	for _, name := range q.GroupsToDescribe(&found) {
+		found.Assigned[name] = k.Topics.Group(name).AssignedTopics()
+	}
 	return found, nil
 }
 
@@ -306,11 +312,8 @@ func (k *Kafka) tail(ctx context.Context, o tail.Options, each func(kafkasync.Me
 	return context.Cause(ctx)
 }
 
-// Broker joins one group. No scenario has a dead-letter topic, so the embedded Broker is never
-// called.
+// Broker is the broker.Broker of one group's process.
 type Broker struct {
-	broker.Broker
-
 	Kafka *Kafka
 	Group *grouptest.Group
 	Alive func() error
@@ -319,6 +322,33 @@ type Broker struct {
 func (b Broker) Join(context.Context) (joined group.Client, missing []string, err error) {
 	return simMember{b.Group.Join(Partitions, func(string) error { return b.Alive() }), b.Alive}, nil, nil
 }
+
+// OpenDeadLetters creates the topic with one partition.
+func (b Broker) OpenDeadLetters(_ context.Context, topic string) (broker.Sender, scan.Reader, error) {
+	if len(b.Kafka.Lag("", topic)) == 0 {
+		b.Kafka.Topics.CreateTopic(topic, 1, false)
+	}
+	return letterSender{b, topic}, &grouptest.Scanner{Kafka: b.Kafka.Topics}, nil
+}
+
+type letterSender struct {
+	Broker
+
+	topic string
+}
+
+func (s letterSender) Send(_ context.Context, letters []broker.Record) error {
+	if err := s.Alive(); err != nil {
+		return err
+	}
+
+	for _, r := range letters {
+		s.Kafka.Topics.Append(s.topic, 0, grouptest.Record{Key: r.Key, Value: r.Value, Headers: r.Headers})
+	}
+	return nil
+}
+
+func (letterSender) Close() {}
 
 // Tail reads a topic up to its present end.
 func (b Broker) Tail(_ context.Context, o tail.Options, each func(kafkasync.Message) error) error {

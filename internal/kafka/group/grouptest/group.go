@@ -85,6 +85,18 @@ func (g *Group) PartitionsPerMember() (counts []int) {
 	return counts
 }
 
+// AssignedTopics returns the topics of which a member has a partition.
+func (g *Group) AssignedTopics() map[string]bool {
+	g.k.mu.Lock()
+	defer g.k.mu.Unlock()
+
+	topics := map[string]bool{}
+	for p := range g.owner {
+		topics[p.Topic] = true
+	}
+	return topics
+}
+
 // AssignToOtherProcess simulates a rebalance that moves a partition to a member in another process.
 // Normally the old owner keeps the partition until it calls Unassign. With lost set to true, the
 // old owner loses the partition immediately, as after a session timeout.
