@@ -11,7 +11,7 @@ export CGO_ENABLED := 1
 .PHONY: help build demo servers search-servers package try-packages docs darwin
 .PHONY: short test affected affected-list slow stall lint fmt compile test-servers postgres-tools
 .PHONY: tests-cached tests-simulated tests-uncached affected-tests
-.PHONY: soak soak-busy chaos chaos-consumers clusters versions embeddings page fuzz vulncheck bench
+.PHONY: soak soak-busy chaos chaos-consumers clusters versions embeddings page seeds fuzz vulncheck bench
 
 help: ## Lists the targets
 	@sed -n -e 's/^### \(.*\)/\n\1/p' -e 's/^\([a-z-]*\):.*## /  make \1	/p' Makefile | expand -t 24
@@ -325,6 +325,11 @@ embeddings: ## Search by meaning with a real model, llama.cpp and pgvector; also
 
 page: ## Checks the status page in Chromium, which has to be installed; screenshots in .cache/page
 	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/control/web
+
+seeds: export GOFLAGS := $(call test_goflags,)
+seeds: ## The simulation of consumers with N=2000 fresh seeds; it continues after a failure
+	go test -vet=off -c -o bin/consumers.test ./internal/dev/sim/consumers
+	internal/dev/sim/consumers/seeds.sh bin/consumers.test $(or $(N),2000) .cache/seeds
 
 fuzz: ## Every fuzz target in turn, for T=30s each
 	@grep -rno --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*' . | sed -E 's|/[^/]*:[0-9]+:func | |' | \

@@ -27,6 +27,7 @@ jobs:
           - clusters
           - versions
           - embeddings
+          - seeds
           - fuzz
           - vulncheck
           - docs

@@ -152,6 +152,7 @@ func (s Step) rowChanges(table *source.Table) []change {
 		row.old = s.From
 	case Truncate:
 		row.op = kafkasync.Truncated
+		row.key = nil
 	case BulkInsert:
 		var all []change
 		for i := range s.Count {

@@ -2,6 +2,7 @@ package consumers
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -19,7 +20,8 @@ var errNoTable = errors.New("the table does not exist")
 
 // catalog gives a sim.Database tables that come and go, and a past for its replica.
 type catalog struct {
-	db *sim.Database
+	db        *sim.Database
+	invisible sync.Map // the tables with a commit that waits for the standby
 
 	mu      sync.Mutex
 	history map[string][]tableState // the oldest first
@@ -33,13 +35,22 @@ type tableState struct {
 	rows  rows // never modified
 }
 
-func newCatalog(db *sim.Database) *catalog {
+// newCatalog creates the first tables.
+func newCatalog(db *sim.Database, s setup) *catalog {
 	for _, table := range tableNames {
 		schema, _ := source.SplitName(table)
 		db.WithTenants(schema)
 		db.Rows.WithTenants(schema)
 	}
-	return &catalog{db: db, history: map[string][]tableState{}}
+
+	c := &catalog{db: db, history: map[string][]tableState{}}
+	for _, table := range tableNames[:firstTables] {
+		c.commit(table, c.inserts(table, firstRows), true)
+	}
+	if s.touch != "" {
+		c.setRows(linesTable, rows{})
+	}
+	return c
 }
 
 // rowsAgo returns a table as it was some time ago. The result must not be modified.
@@ -61,6 +72,14 @@ func (c *catalog) exists(table string) bool { return c.rowsOf(table) != nil }
 
 func (c *catalog) existing() []string {
 	return slices.DeleteFunc(slices.Clone(tableNames), func(table string) bool { return !c.exists(table) })
+}
+
+// captured returns the tables that exist, including the one without messages.
+func (c *catalog) captured() []string {
+	if c.exists(linesTable) {
+		return append(c.existing(), linesTable)
+	}
+	return c.existing()
 }
 
 func (c *catalog) wasDropped(table string) bool {
@@ -104,6 +123,33 @@ func (c *catalog) inserts(table string, count int) (tx sourcetest.Tx) {
 // commit applies a transaction of one table, which it creates if necessary. logged says whether the
 // change stream shows the transaction.
 func (c *catalog) commit(table string, tx sourcetest.Tx, logged bool) {
+	c.apply(table, tx)
+	if logged {
+		c.db.Commit(tx)
+	} else {
+		c.db.CommitUnlogged(tx)
+	}
+}
+
+// commitInvisibly logs a transaction that no query sees until confirm is called.
+func (c *catalog) commitInvisibly(table string, tx sourcetest.Tx) (confirm func()) {
+	c.invisible.Store(table, true)
+	show := c.db.CommitInvisibly(tx)
+
+	return func() {
+		c.apply(table, tx)
+		show()
+		c.invisible.Delete(table)
+	}
+}
+
+// isLocked reports whether a table has an invisible commit.
+func (c *catalog) isLocked(table string) bool {
+	_, found := c.invisible.Load(table)
+	return found
+}
+
+func (c *catalog) apply(table string, tx sourcetest.Tx) {
 	now := rows{}
 	maps.Copy(now, c.rowsOf(table))
 	for _, s := range tx {
@@ -119,11 +165,16 @@ func (c *catalog) commit(table string, tx sourcetest.Tx, logged bool) {
 
 	c.setRows(table, now)
 	c.changes += len(tx)
-	if logged {
-		c.db.Commit(tx)
-	} else {
-		c.db.CommitUnlogged(tx)
+}
+
+// changeDocuments changes what a reader loads for some rows of touchedTable.
+func (c *catalog) changeDocuments(ids []int64) {
+	now := maps.Clone(c.rowsOf(touchedTable))
+	for _, id := range ids {
+		c.changes++
+		now[id] = fmt.Sprint("line ", c.changes)
 	}
+	c.setRows(touchedTable, now)
 }
 
 // alter changes rows as DDL does: the log lacks them, and the catalog shows a gap.

@@ -18,6 +18,7 @@ type eventKind string
 
 const (
 	write         eventKind = "write"
+	lateCommit    eventKind = "late commit"
 	truncate      eventKind = "truncate"
 	create        eventKind = "create"
 	drop          eventKind = "drop"
@@ -25,6 +26,10 @@ const (
 	migrate       eventKind = "migrate"
 	loseWAL       eventKind = "lose WAL"
 	failRestore   eventKind = "fail restore"
+	touch         eventKind = "touch"
+	touchAll      eventKind = "touch all"
+	poison        eventKind = "poison"
+	copyConfig    eventKind = "copy config"
 	resend        eventKind = "resend"
 	rebuild       eventKind = "rebuild"
 	pause         eventKind = "pause"
@@ -36,11 +41,21 @@ const (
 	killLeader    eventKind = "kill leader"
 )
 
+// stage is the part of an episode in which a kind of event occurs.
+type stage int
+
+const (
+	burst     stage = iota
+	departure       // of a reader
+	cleanup         // of old messages
+)
+
 // kindOfEvent describes a kind of event.
 type kindOfEvent struct {
-	kind   eventKind
-	weight int
-	fits   func(setup) bool
+	kind    eventKind
+	stage   stage
+	percent int // of the seeds that it fits, how many enable it
+	fits    func(setup) bool
 	// strike reports whether the event has had an effect. Its victim may be gone, or busy.
 	strike func(*world, event) bool
 
@@ -52,29 +67,37 @@ func eventKinds() []kindOfEvent {
 	always := func(setup) bool { return true }
 	compacted := func(s setup) bool { return s.compacted }
 	uncompacted := func(s setup) bool { return !s.compacted }
+	delayed := func(s setup) bool { return s.delayed }
+	touched := func(s setup) bool { return s.touch != "" }
 
 	return []kindOfEvent{
-		{kind: write, weight: 8, fits: always, strike: (*world).write},
-		{kind: truncate, weight: 1, fits: uncompacted, strike: (*world).truncate},
-		{kind: create, weight: 1, fits: always, strike: (*world).create, resends: 1},
-		{kind: drop, weight: 1, fits: uncompacted, strike: (*world).drop},
-		{kind: detach, weight: 2, fits: always, strike: (*world).detach, resends: 1},
-		{kind: migrate, weight: 1, fits: always, strike: (*world).migrate, resends: 1},
-		{kind: loseWAL, weight: 1, fits: always, strike: (*world).loseWAL, resends: 1},
-		{kind: failRestore, weight: 1, fits: always, strike: (*world).failRestore, resends: 2},
+		{kind: write, percent: 100, fits: always, strike: (*world).write},
+		{kind: lateCommit, percent: 30, fits: delayed, strike: (*world).lateCommit},
+		{kind: truncate, percent: 10, fits: uncompacted, strike: (*world).truncate},
+		{kind: create, percent: 15, fits: always, strike: (*world).create, resends: 1},
+		{kind: drop, percent: 25, fits: uncompacted, strike: (*world).drop},
+		{kind: detach, percent: 25, fits: always, strike: (*world).detach, resends: 1},
+		{kind: migrate, percent: 15, fits: always, strike: (*world).migrate, resends: 1},
+		{kind: loseWAL, percent: 10, fits: always, strike: (*world).loseWAL, resends: 1},
+		{kind: failRestore, percent: 15, fits: always, strike: (*world).failRestore, resends: 2},
 
-		{kind: resend, weight: 2, fits: always, strike: (*world).resend, resends: 1},
-		{kind: rebuild, weight: 1, fits: always, strike: (*world).rebuild, resends: 1},
+		{kind: touch, percent: 90, fits: touched, strike: (*world).touch},
+		{kind: touchAll, percent: 40, fits: touched, strike: (*world).touchAll, resends: 1},
 
-		{kind: pause, weight: 3, fits: always, strike: (*world).pause},
-		{kind: crash, weight: 1, fits: always, strike: (*world).pause},
+		{kind: resend, percent: 25, fits: always, strike: (*world).resend, resends: 1},
+		{kind: rebuild, percent: 25, fits: always, strike: (*world).rebuild, resends: 1},
 
-		{kind: retention, weight: 3, fits: uncompacted, strike: (*world).retention, resends: 1, losesMessages: true},
-		{kind: expireOffsets, weight: 2, fits: always, strike: (*world).expireOffsets, resends: 1, losesMessages: true},
-		{kind: compact, weight: 4, fits: compacted, strike: (*world).compact, losesMessages: true},
-		{kind: deleteTopic, weight: 1, fits: always, strike: (*world).deleteTopic, resends: 2, losesMessages: true},
+		{kind: poison, percent: 15, fits: always, strike: (*world).poison},
+		{kind: pause, stage: departure, percent: 25, fits: always, strike: (*world).pause},
+		{kind: crash, stage: departure, percent: 10, fits: always, strike: (*world).pause},
 
-		{kind: killLeader, weight: 2, fits: always, strike: (*world).killLeader, resends: 1},
+		{kind: retention, stage: cleanup, percent: 35, fits: uncompacted, strike: (*world).retention, resends: 1, losesMessages: true},
+		{kind: compact, stage: cleanup, percent: 70, fits: compacted, strike: (*world).compact, losesMessages: true},
+		{kind: expireOffsets, stage: departure, percent: 15, fits: always, strike: (*world).expireOffsets, resends: 1, losesMessages: true},
+		{kind: deleteTopic, percent: 10, fits: always, strike: (*world).deleteTopic, resends: 2, losesMessages: true},
+
+		{kind: killLeader, percent: 25, fits: always, strike: (*world).killLeader, resends: 1},
+		{kind: copyConfig, percent: 5, fits: always, strike: (*world).copyConfig},
 	}
 }
 
@@ -89,10 +112,10 @@ func (w *world) strike(e event) {
 	}
 }
 
-// tableOf returns the event's table, and whether the application uses that now.
+// tableOf returns the event's table, and whether the application can change that now.
 func (w *world) tableOf(e event) (table string, inUse bool) {
 	table = tableNames[e.table]
-	return table, w.catalog.exists(table) && w.emptied[table].IsZero()
+	return table, w.catalog.exists(table) && w.emptied[table].IsZero() && !w.catalog.isLocked(table)
 }
 
 func (w *world) idsOf(table string) []int64 { return slices.Sorted(maps.Keys(w.catalog.rowsOf(table))) }
@@ -128,6 +151,22 @@ func (w *world) changeRow(e event, random *rand.Rand) {
 	}
 }
 
+// lateCommit is in the log at once, but visible only when the synchronous standby is back. Without
+// a delay, nothing would repair a consumer's read after a short outage.
+func (w *world) lateCommit(e event) bool {
+	table, inUse := w.tableOf(e)
+	ids := w.idsOf(table)
+	if !inUse || len(ids) < 2 {
+		return false
+	}
+
+	tx := append(w.catalog.inserts(table, 1),
+		step(sourcetest.Update, table, ids[0], fmt.Sprint("late ", w.catalog.changes)),
+		step(sourcetest.Delete, table, ids[1], ""))
+	w.after(e.lasts, w.catalog.commitInvisibly(table, tx))
+	return true
+}
+
 func (w *world) truncate(e event) bool {
 	table, inUse := w.tableOf(e)
 	if inUse {
@@ -155,7 +194,7 @@ func (w *world) drop(e event) bool {
 	}
 
 	w.catalog.setRows(table, nil)
-	if e.choice%4 > 0 {
+	if e.choice%16 > 0 {
 		w.after(2*catalogPollEvery+e.lasts/4, func() { w.command("tables/forget", approvalOf(table)) })
 	}
 	return true
@@ -194,6 +233,41 @@ func (w *world) migrate(e event) bool {
 	return true
 }
 
+// touch changes the lines of two documents, so that the log has no change of their own rows.
+func (w *world) touch(e event) bool {
+	e.table = slices.Index(tableNames, touchedTable)
+	table, inUse := w.tableOf(e)
+	ids := w.idsOf(table)
+	if !inUse || len(ids) == 0 {
+		return false
+	}
+
+	touched := []int64{ids[0], ids[e.choice%uint64(len(ids))]}
+	w.catalog.changeDocuments(touched)
+	for _, id := range touched {
+		kind := []sourcetest.Kind{sourcetest.Insert, sourcetest.Update, sourcetest.Delete}[e.choice%3]
+		w.DB.Commit(sourcetest.Tx{{Kind: kind, Row: sourcetest.Row{Table: linesTable, Key: []int64{id, 1}, Text: "a note"}}})
+	}
+	return true
+}
+
+// touchAll changes all lines, by a truncate or a migration.
+func (w *world) touchAll(e event) bool {
+	e.table = slices.Index(tableNames, touchedTable)
+	table, inUse := w.tableOf(e)
+	if !inUse {
+		return false
+	}
+
+	w.catalog.changeDocuments(w.idsOf(table))
+	if e.choice%2 == 0 {
+		w.DB.Commit(sourcetest.Tx{step(sourcetest.Truncate, linesTable, 0, "")})
+	} else {
+		w.catalog.alter(linesTable, nil, source.GapColumns)
+	}
+	return true
+}
+
 // loseSlot also moves the end of the log, as a server does without any change of a row.
 func (w *world) loseSlot() {
 	w.DB.LoseSlot()
@@ -207,7 +281,8 @@ func (w *world) loseWAL(e event) bool {
 	return true
 }
 
-// failRestore leaves a table empty, with no trace in the log. Its rows return some minutes later.
+// failRestore leaves a table with no row or with one, and with no trace in the log. The other rows
+// return some minutes later.
 func (w *world) failRestore(e event) bool {
 	table, inUse := w.tableOf(e)
 	if !inUse {
@@ -219,8 +294,14 @@ func (w *world) failRestore(e event) bool {
 		restore = append(restore, step(sourcetest.Insert, table, id, "restored"))
 	}
 
+	// The guard knows the size of a new table only after its first backfill.
+	failed := sourcetest.Tx{step(sourcetest.Truncate, table, 0, "")}
+	if e.choice%2 == 1 && e.table < firstTables && len(restore) > firstRows/2 {
+		failed, restore = append(failed, restore[0]), restore[1:]
+	}
+
 	w.loseSlot()
-	w.catalog.commit(table, sourcetest.Tx{step(sourcetest.Truncate, table, 0, "")}, false)
+	w.catalog.commit(table, failed, false)
 	w.emptied[table] = time.Now()
 
 	w.after(2*time.Minute+e.lasts, func() {
@@ -235,7 +316,7 @@ func (w *world) failRestore(e event) bool {
 // restore.
 func (w *world) resend(e event) bool {
 	table, inUse := w.tableOf(e)
-	return inUse && w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: table})
+	return (inUse || w.catalog.isLocked(table)) && w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: table})
 }
 
 func (w *world) rebuild(e event) bool {
@@ -258,7 +339,7 @@ func (w *world) pause(e event) bool {
 // expireOffsets stops a reader for long enough to lose its offsets.
 func (w *world) expireOffsets(e event) bool {
 	const idleFor = 2 * time.Minute
-	e.lasts += idleFor + time.Second
+	e.lasts = max(e.lasts, idleFor+time.Second)
 	if !w.pause(e) {
 		return false
 	}
@@ -277,30 +358,33 @@ func (w *world) offsetAtAge(topic string, partition int32, age time.Duration) (o
 	return offset
 }
 
-// topicsInUse returns the topics of the tables that exist. The nodes watch no other topic.
-func (w *world) topicsInUse() []string {
-	return slices.Compact(slicesx.Map(w.catalog.existing(), w.plan.topicOf))
-}
+// sparedAge stands for the active segment, which Kafka does not clean up.
+const sparedAge = time.Minute
 
 // retention deletes all but the newest messages, which delayers may still need.
+//
+// It spares a topic that a frozen reader has never read. Nothing shows that such a group wants the
+// topic, so the manual has it rebuilt by hand.
 func (w *world) retention(event) bool {
-	for _, topic := range w.topicsInUse() {
+	for _, topic := range w.plan.topics() {
+		if slices.ContainsFunc(w.readers, func(r *reader) bool { return r.kind != library && !r.hasRead(topic) }) {
+			continue
+		}
+
 		for p := range int32(sim.Partitions) {
-			w.Kafka.Topics.DeleteRecordsBefore(topic, p, w.offsetAtAge(topic, p, w.plan.delay()+time.Minute))
+			w.Kafka.Topics.DeleteRecordsBefore(topic, p, w.offsetAtAge(topic, p, w.plan.delay()+sparedAge))
 		}
 	}
 	return true
 }
 
-// compact spares the last minute, which stands for the active segment.
-//
-// It also spares what a frozen reader has yet to read. That reader skips tombstones, so it would
+// compact spares what a frozen reader has yet to read. That reader skips tombstones, so it would
 // miss each delete whose message is compacted.
 func (w *world) compact(event) bool {
 	for _, topic := range w.plan.topics() {
 		for p := range int32(sim.Partitions) {
-			before := w.offsetAtAge(topic, p, time.Minute)
-			for _, r := range slicesx.Filter(w.readers, func(r *reader) bool { return r.kind == frozen }) {
+			before := w.offsetAtAge(topic, p, sparedAge)
+			for _, r := range slicesx.Filter(w.readers, func(r *reader) bool { return r.kind != library }) {
 				before = min(before, w.Kafka.Topics.Group(r.name).Committed(topic, p))
 			}
 			w.Kafka.Topics.Compact(topic, p, before)

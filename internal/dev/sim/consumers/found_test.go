@@ -3,6 +3,8 @@ package consumers
 import (
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 )
 
 // Each test here is a small plan for one fault, so that it outlasts a change of what the seeds
@@ -29,6 +31,7 @@ const second, minute = time.Second, time.Minute
 var (
 	oneSync     = []readerSpec{{kind: library}}
 	twoSyncs    = []readerSpec{{kind: library}, {kind: library}}
+	oneFrozen   = []readerSpec{{kind: frozen}}
 	replicaSync = []readerSpec{{kind: library, fromReplica: true}}
 )
 
@@ -114,4 +117,43 @@ func TestSweep_IsNotRepeatedAfterFailedRestore(t *testing.T) {
 	mustPass(t, setup{delayed: true}, oneSync,
 		event{kind: resend},
 		event{kind: failRestore, at: 10 * second})
+}
+
+func TestRebuild_WithholdsSweepOfFailedRestoreWithoutAutomaticBackfills(t *testing.T) {
+	mustPass(t, setup{backfill: backfill.Off}, oneSync,
+		event{kind: failRestore, lasts: minute, choice: 1},
+		event{kind: rebuild, at: 2 * minute})
+}
+
+func TestDroppedTable_RepeatsTruncateInTopicWithoutTables(t *testing.T) {
+	for _, readers := range [][]readerSpec{oneSync, oneFrozen} {
+		for _, leaving := range []eventKind{pause, expireOffsets} {
+			mustPass(t, setup{}, readers,
+				event{kind: leaving, lasts: 3 * minute},
+				event{kind: drop, at: 10 * second, choice: 1},
+				event{kind: retention, at: 150 * second})
+		}
+	}
+}
+
+func TestDroppedTable_ReportsReaderThatIsBlockedInTopicWithoutTables(t *testing.T) {
+	mustPass(t, setup{}, oneFrozen,
+		event{kind: pause, lasts: 30 * second},
+		event{kind: write, at: 5 * second},
+		event{kind: drop, at: 10 * second, choice: 1})
+}
+
+func TestBackfill_KeepsDelayMessagesOfTouchedRows(t *testing.T) {
+	for _, kind := range []eventKind{touch, touchAll} {
+		mustPass(t, setup{delayed: true, touch: byCondition}, replicaSync,
+			event{kind: kind, choice: 4},
+			event{kind: resend, at: 10 * second})
+	}
+}
+
+func TestRebuild_ComesForClientThatHasNothingToCommit(t *testing.T) {
+	mustPass(t, setup{}, oneFrozen,
+		event{kind: expireOffsets, lasts: 3 * minute},
+		event{kind: write, at: 10 * second},
+		event{kind: retention, at: 150 * second})
 }

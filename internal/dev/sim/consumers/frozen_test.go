@@ -21,11 +21,15 @@ func (r *reader) runFrozen(ctx context.Context, broker sim.Broker) error {
 	defer member.Close()
 
 	topics := r.world.plan.topics()
-	err := member.Subscribe(topics)
+	var err error
+	if r.kind == frozen {
+		err = member.Subscribe(topics)
+	}
+
 	for err == nil && ctx.Err() == nil {
 		for _, topic := range topics {
 			for _, p := range r.world.Kafka.Lag(r.name, topic) {
-				if from := max(p.Done, p.Begin); from < p.End {
+				if from := max(p.Done, p.Begin, r.offsets[rdkafka.KeyOf(topic, p.Partition)]); from < p.End {
 					r.readPartition(broker.Group, topic, p.Partition, from)
 				}
 			}
@@ -33,6 +37,11 @@ func (r *reader) runFrozen(ctx context.Context, broker sim.Broker) error {
 		_, err = member.Poll(3 * time.Second)
 	}
 	return err
+}
+
+func (r *reader) hasRead(topic string) bool {
+	_, found := r.readTopics.Load(topic)
+	return found
 }
 
 // readPartition stops at a record that fails, so that the next poll retries it (rule 5).
@@ -44,7 +53,13 @@ func (r *reader) readPartition(g *grouptest.Group, topic string, partition int32
 		if r.followRules(&record) != nil {
 			return
 		}
-		g.SetCommitted(rdkafka.Position{Topic: topic, Partition: partition, Offset: record.Offset + 1})
+
+		if next := (rdkafka.Position{Topic: topic, Partition: partition, Offset: record.Offset + 1}); r.kind == uncommitted {
+			r.offsets[next.Key()] = next.Offset
+		} else {
+			g.SetCommitted(next)
+			r.readTopics.Store(topic, true)
+		}
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/dev/sim"
 )
@@ -27,7 +28,8 @@ const (
 	// harmless: no repair removes a row that exists, a failed restore empties nothing, and one
 	// table's trouble delays no other.
 	harmless judge = "harmless"
-	// cheap: the messages and the restarts stay within a bound that follows from the events.
+	// cheap: the messages, the dead letters and the restarts stay within a bound that follows from
+	// the events.
 	cheap judge = "cheap"
 )
 
@@ -48,8 +50,14 @@ type judges struct {
 // of a frozen reader.
 const settleWithin = 4 * time.Hour
 
-// statedTime covers the polls of the topics and the groups, and a delay message.
-func (s setup) statedTime() time.Duration { return 90*time.Second + s.delay() }
+// statedTime covers the polls of the topics and the groups, and a delay message. A reader that
+// retries a poisoned row, or one of a dropped table, becomes a problem only later.
+func (w *world) statedTime() time.Duration {
+	if w.struck[poison]+w.struck[drop] > 0 {
+		return (diagnosis.MaxIdle+30)*time.Second + w.plan.delay()
+	}
+	return 90*time.Second + w.plan.delay()
+}
 
 // fail records the first objection. It may be called from any goroutine.
 func (w *world) fail(j judge, format string, args ...any) {
@@ -75,7 +83,7 @@ func (w *world) judge(status *api.Status) (over bool) {
 	}
 
 	since := w.judges.wellSince
-	if since.IsZero() || min(time.Since(since), time.Since(w.lastStep)) < w.plan.statedTime() {
+	if since.IsZero() || min(time.Since(since), time.Since(w.lastStep)) < w.statedTime() {
 		return false
 	}
 
@@ -101,8 +109,8 @@ func (w *world) judgeRows() {
 
 // judgeLastRecords is the reader that keeps each key's last record, whatever its headers say.
 //
-// It knows no sweeps, so it keeps a row whose delete has had no message. With backfill: gaps,
-// nobody has asked for the old rows on its behalf.
+// It knows no sweeps, so it keeps a row whose delete has had no message. Without initial
+// snapshots, nobody has asked for the old rows on its behalf.
 func (w *world) judgeLastRecords(table string, want rows) {
 	got := rows{}
 	for p := range int32(sim.Partitions) {
@@ -118,7 +126,7 @@ func (w *world) judgeLastRecords(table string, want rows) {
 	}
 
 	want = maps.Clone(want)
-	maps.DeleteFunc(want, func(id int64, _ string) bool { return got[id] == "" && w.plan.onlyGaps })
+	maps.DeleteFunc(want, func(id int64, _ string) bool { return got[id] == "" && w.plan.loadsByHand() })
 
 	hasLostWAL := w.struck[loseWAL]+w.struck[failRestore] > 0
 	maps.DeleteFunc(got, func(id int64, _ string) bool { return want[id] == "" && (hasLostWAL || w.unlogged[rowKey{table, id}]) })
@@ -148,7 +156,7 @@ func (w *world) judgeFailedRestore(table string) {
 }
 
 // judgeRequestForRebuild allows the status to ask for a rebuild only in the cases of the manual.
-func (w *world) judgeRequestForRebuild(loss *api.ExpiredConsumer) {
+func (w *world) judgeRequestForRebuild(r *reader, loss *api.ExpiredConsumer) {
 	losses := 0
 	for kind, count := range w.struck {
 		if describe(kind).losesMessages {
@@ -157,7 +165,8 @@ func (w *world) judgeRequestForRebuild(loss *api.ExpiredConsumer) {
 	}
 
 	switch {
-	case w.plan.onlyGaps:
+	case w.plan.loadsByHand():
+	case r.kind == assigning: // on quiet tables, nothing shows that it runs
 	case loss.RebuildFailed && losses > 1:
 	default:
 		w.fail(live, "got a request to rebuild %+v by hand, want an automatic rebuild", *loss)
@@ -166,7 +175,11 @@ func (w *world) judgeRequestForRebuild(loss *api.ExpiredConsumer) {
 
 // judgeBlockedReader sees a reader that runs, and makes no progress.
 func (w *world) judgeBlockedReader(r *reader, at *api.StalledMessage) {
-	if r.saysGone {
+	// Without a row that loads, Isolate cannot tell a poisoned one from an outage.
+	retriesPoison := r.poisons.hadAnyWithin(patience) && (!r.deadLetters || r.isolates)
+	retriesDropped := w.struck[drop] > 0 && !r.saysGone
+
+	if !retriesPoison && !retriesDropped {
 		w.fail(harmless, "%s is blocked at %+v", r.name, *at)
 	}
 }
@@ -191,6 +204,10 @@ func (w *world) judgeDelayMessages(status *api.Status) {
 }
 
 func (w *world) judgeCost(status *api.Status) {
+	for _, r := range w.readers {
+		w.judgeLetters(r)
+	}
+
 	resends := 1 + len(w.readers) + w.operator.rebuilds // the initial snapshot, and the new readers
 	for kind, count := range w.struck {
 		resends += count * describe(kind).resends * len(w.readers)
@@ -199,7 +216,7 @@ func (w *world) judgeCost(status *api.Status) {
 	// Each message can have a delay message or a tombstone, and a restart can repeat a change.
 	const perRow, perSweep = 2, 4
 	allRows := int(w.catalog.lastID)
-	bound := 2*perRow*w.catalog.changes + resends*(perRow*allRows+perSweep*len(tableNames))
+	bound := (2+w.struck[lateCommit])*perRow*w.catalog.changes + resends*(perRow*allRows+perSweep*len(tableNames))
 	if got := len(w.Kafka.Records()); got > bound {
 		w.fail(cheap, "got %d messages, want at most %d", got, bound)
 	}
@@ -208,7 +225,7 @@ func (w *world) judgeCost(status *api.Status) {
 	// over.
 	const perLoss = 20
 	losses, kills := w.struck[loseWAL]+w.struck[failRestore], w.struck[killLeader]
-	runs := 2 + 2*(kills+w.struck[deleteTopic]+w.struck[drop]) + perLoss*(losses+min(losses, 1)*kills)
+	runs := 2 + 2*(kills+w.struck[deleteTopic]+w.struck[drop]) + w.struck[lateCommit] + perLoss*(losses+min(losses, 1)*kills)
 	if got := int(status.Pipelines[0].Epoch); got > runs {
 		w.fail(cheap, "got %d runs of the pipeline, want at most %d", got, runs)
 	}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
@@ -51,11 +52,13 @@ func (w *world) readerNamed(name string) *reader {
 
 func (w *world) operate(status *api.Status) {
 	for _, r := range w.readers {
-		// With backfill: gaps, the manual has a new consumer rebuilt by hand.
+		// Without initial snapshots, the manual has a new consumer rebuilt by hand.
 		if r.isRunning() && !r.loaded {
-			r.loaded = !w.plan.onlyGaps || w.rebuildReader(r)
+			r.loaded = !w.plan.loadsByHand() || w.rebuildReader(r)
 		}
-		r.listed = r.listed || r.loaded && slices.ContainsFunc(status.Consumers, func(c api.Consumer) bool { return c.Group == r.name })
+
+		isShown := slices.ContainsFunc(status.Consumers, func(c api.Consumer) bool { return c.Group == r.name })
+		r.listed = r.listed || r.loaded && (isShown || r.kind == uncommitted)
 	}
 
 	seen := map[string]time.Time{}
@@ -82,6 +85,13 @@ func (w *world) followFix(status *api.Status, c *api.Condition) {
 		w.rebuildAfterLoss(status, w.readerNamed(c.Names[0]))
 	case condition.Idle:
 		w.skipMessageOfDroppedTable(status, w.readerNamed(c.Names[0]))
+	case condition.DeadLetters:
+		w.redrive(w.readerNamed(c.Names[0]))
+	case condition.Fails:
+		// With backfill: off, the manual leaves the recovery from lost WAL to the operator.
+		if w.plan.backfill == backfill.Off && status.Pipelines[0].State == "stopped" {
+			w.command("pipelines/"+pipelineName+"/recover", api.Recover{Pipeline: pipelineName, NewSlot: true, AcceptGap: true})
+		}
 	case condition.LostDelays:
 		if len(w.emptied) == 0 && w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: "*.items"}) {
 			w.operator.rebuilds++
@@ -98,7 +108,7 @@ func (w *world) rebuildAfterLoss(status *api.Status, r *reader) {
 		return // starting it is the first step of the fix
 	}
 
-	w.judgeRequestForRebuild(loss)
+	w.judgeRequestForRebuild(r, loss)
 	w.rebuildReader(r)
 }
 

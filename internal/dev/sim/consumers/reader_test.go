@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/dev/sim"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 )
 
 // reader is a consumer group with one process, and its destination.
@@ -18,18 +19,26 @@ type reader struct {
 	readerSpec
 	destination
 
-	name  string
-	world *world
+	name    string
+	world   *world
+	poisons poisons
+
+	offsets    map[rdkafka.PartitionKey]int64 // of an uncommitted reader
+	readTopics sync.Map                       // those in which a frozen reader has ever committed
 
 	stop    func(crash bool) // nil while it does not run
 	started time.Time
 	loaded  bool // its old rows are on their way
 	listed  bool // the status has shown it
+
+	starts, redrives int
 }
 
 // start starts the reader's process.
 func (r *reader) start() {
 	r.started = time.Now()
+	r.starts++
+
 	kafka := r.world.Kafka
 	kafka.Mu.Lock()
 	kafka.Groups[r.name] = true
@@ -44,7 +53,7 @@ func (r *reader) start() {
 	}}
 
 	run := r.runLibrary
-	if r.kind == frozen {
+	if r.kind != library {
 		run = r.runFrozen
 	}
 
@@ -71,7 +80,15 @@ func (r *reader) load(table string, ids []int64) (rows, error) {
 	if r.fromReplica {
 		lag = replicaLag
 	}
-	return r.world.catalog.load(table, ids, lag)
+
+	found, err := r.world.catalog.load(table, ids, lag)
+	for id := range found {
+		// Any other Sync could not tell this error from an outage, so it fails in Upsert.
+		if (r.isolates || r.kind != library) && r.poisons.has(table, id) {
+			return nil, errPoison
+		}
+	}
+	return found, err
 }
 
 func (r *reader) runLibrary(ctx context.Context, broker sim.Broker) error {
@@ -81,7 +98,12 @@ func (r *reader) runLibrary(ctx context.Context, broker sim.Broker) error {
 	}
 
 	log := slog.New(slog.NewTextHandler(&r.world.Log, nil)).With("on", r.name)
-	c, err := consumer.NewOn(consumer.Config{Name: r.name, Topics: r.world.plan.topics(), Logger: log}, broker)
+	cfg := consumer.Config{Name: r.name, Topics: r.world.plan.topics(), Logger: log}
+	if r.deadLetters {
+		cfg.DeadLetters, cfg.Retries = r.letterTopic(), 2
+	}
+
+	c, err := consumer.NewOn(cfg, broker)
 	if err != nil {
 		return err
 	}
@@ -99,11 +121,15 @@ func (r *reader) syncOf(table string) consumer.Handler {
 			}
 			return found, err
 		},
-		Upsert: func(_ context.Context, found []consumer.Item[int64, string]) error {
+		Upsert: func(_ context.Context, found []consumer.Item[int64, string]) (failed error) {
 			for _, row := range found {
-				r.write(table, row.ID, stored{name: row.Row, version: row.Version})
+				if r.poisons.has(table, row.ID) {
+					failed = errors.Join(failed, consumer.Failed(row.Message, errPoison))
+				} else {
+					r.write(table, row.ID, stored{name: row.Row, version: row.Version})
+				}
 			}
-			return nil
+			return failed
 		},
 		Delete: func(_ context.Context, missing []consumer.Ref[int64]) error {
 			for _, row := range missing {

@@ -3,17 +3,26 @@ package consumers
 import (
 	"fmt"
 	"maps"
+	"runtime/debug"
 	"slices"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/dev/sim"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 )
 
+// A world's heap is small, so by default a fifth of the CPU would go to the garbage collector.
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(800)
+	debug.SetMemoryLimit(2 << 30)
+	m.Run()
+}
+
 // After a change of what the seeds draw, the gate may need other ones to cover every feature.
 func TestConsumers_PassJudges(t *testing.T) {
 	covered := map[string]bool{}
-	for _, seed := range []uint64{6, 7, 9, 10, 12, 14, 16, 17, 18, 29, 30} {
+	for _, seed := range []uint64{3, 12, 35, 37, 67, 104, 109, 123, 140, 148, 275, 336, 357, 393} {
 		struck := playSeed(t, seed).struck
 
 		for feature, isDrawn := range drawPlan(seed).features() {
@@ -32,7 +41,7 @@ func TestConsumers_PassJudges(t *testing.T) {
 
 func TestConsumers_PassJudgesWithFreshSeeds(t *testing.T) {
 	tier.Set(t, tier.Simulation)
-	for _, seed := range sim.FreshSeeds(t, 10) {
+	for _, seed := range sim.FreshSeeds(t, 40) {
 		t.Run(fmt.Sprint("seed_", seed), func(t *testing.T) { playSeed(t, seed) })
 	}
 }
@@ -44,12 +53,16 @@ func (p plan) features() map[string]bool {
 	return map[string]bool{
 		"three nodes": p.threeNodes, "a shared topic": p.sharedTopic, "named tables": p.namedTables,
 		"compaction": p.compacted, "a payload": p.payload, "a delay": p.delayed,
-		"backfill: gaps": p.onlyGaps, "notices: resend": p.resends, "slow pages": p.slowPages,
+		"notices: resend": p.resends, "slow pages": p.slowPages,
+		"backfill: gaps": p.backfill == backfill.Gaps, "backfill: off": p.backfill == backfill.Off,
+		"a touch by mapping": p.touch == byMapping, "a touch by condition": p.touch == byCondition,
 
-		"a frozen reader": p.hasFrozenReader(),
-		"a late reader":   has(func(r readerSpec) bool { return r.startsAt > 0 }),
-		"a replica":       has(func(r readerSpec) bool { return r.fromReplica }),
-		"Isolate":         has(func(r readerSpec) bool { return r.isolates }),
-		"TableGone":       has(func(r readerSpec) bool { return r.saysGone }),
+		"a frozen reader":       p.hasReader(frozen),
+		"an assigning reader":   p.hasReader(assigning),
+		"an uncommitted reader": p.hasReader(uncommitted),
+		"a late reader":         has(func(r readerSpec) bool { return r.startsAt > 0 }),
+		"a replica":             has(func(r readerSpec) bool { return r.fromReplica }),
+		"Isolate":               has(func(r readerSpec) bool { return r.isolates }),
+		"TableGone":             has(func(r readerSpec) bool { return r.saysGone }),
 	}
 }

@@ -2,6 +2,7 @@ package consumers
 
 import (
 	"context"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -22,7 +23,19 @@ type catalogSource struct {
 
 const catalogPollEvery = 5 * time.Second
 
-func (s catalogSource) Tables() []string { return s.catalog.existing() }
+func (s catalogSource) Tables() []string { return s.catalog.captured() }
+
+func (catalogSource) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
+	described := map[string]source.Description{}
+	for _, table := range tables {
+		definition := source.Definition{Columns: []string{"id", "name"}, PrimaryKey: []string{"id"}}
+		if table == linesTable {
+			definition = source.Definition{Columns: []string{"order_id", "line", "note"}, PrimaryKey: []string{"order_id", "line"}}
+		}
+		described[table] = source.Description{Definition: definition, Forms: map[string]source.TextFormat{definition.Columns[0]: source.FormBigInt}}
+	}
+	return described, nil
+}
 
 func (s catalogSource) NamesInUse(_ context.Context, names []string) ([]string, error) {
 	return slicesx.Filter(names, s.catalog.exists), nil
@@ -72,7 +85,7 @@ func (s catalogSource) pollCatalog(ctx context.Context, state source.PipelineSta
 		}
 		return c.WithTableDropped(time.Now(), end).WithDrop(source.Drop{At: time.Now(), State: source.DropDue, PrimaryKey: []string{"id"}})
 	})
-	for _, table := range slicesx.Without(s.catalog.existing(), source.TablesOf(stored)...) {
+	for _, table := range slicesx.Without(s.catalog.captured(), source.TablesOf(stored)...) {
 		covered = append(covered, source.Coverage{Table: table, ID: table, Since: end})
 		gaps = append(gaps, source.Gap{Table: table, To: end, Cause: "the table is new"})
 	}
@@ -107,12 +120,30 @@ type catalogReader struct {
 	of catalogSource
 }
 
+// AwaitOpenTransactions waits for the commits that are not visible yet.
+func (r catalogReader) AwaitOpenTransactions(ctx context.Context) error {
+	if !wait.Poll(ctx, time.Second, func() bool { return !slices.ContainsFunc(tableNames, r.of.catalog.isLocked) }) {
+		return context.Cause(ctx)
+	}
+	return nil
+}
+
+var digits = regexp.MustCompile(`\d+`)
+
 func (r catalogReader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	if !r.of.catalog.exists(page.Table) {
 		return source.Progress{}, errNoTable
 	}
 
+	// The only conditions are those of the touch, whose numbers are IDs.
+	ids := digits.FindAllString(page.Where, -1)
+	page.Where = ""
+
 	progress, err := r.Reader.Next(ctx, page, b)
+	if ids != nil {
+		b.Changes = slices.DeleteFunc(b.Changes, func(c source.Change) bool { return !slices.Contains(ids, string(c.New[0].Bytes)) })
+	}
+
 	if r.of.pageTime > 0 && !wait.For(ctx, r.of.pageTime) {
 		return progress, context.Cause(ctx)
 	}

@@ -12,7 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/control/node"
+	"github.com/kafkasync/kafkasync/internal/control/roster"
 	"github.com/kafkasync/kafkasync/internal/dev/sim"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -26,6 +28,7 @@ type world struct {
 	readers  []*reader
 	operator operator
 	judges   judges
+	staging  *staging // nil until the config file is copied
 
 	steps    []timedStep // the next first
 	lastStep time.Time
@@ -56,6 +59,7 @@ func play(t *testing.T, p plan) (result outcome) {
 		w := newWorld(t, p)
 		defer w.Shutdown()
 		defer w.stopReaders()
+		defer func() { w.staging.shutdown() }()
 
 		w.begin()
 		w.run()
@@ -71,31 +75,45 @@ func (s setup) nodes() []string {
 	return []string{"a"}
 }
 
-func newWorld(t *testing.T, p plan) *world {
-	s := sim.NewClusterOf(t, p.nodes(), p.pipelineKeys())
-	w := &world{
-		Cluster: s, plan: p, catalog: newCatalog(s.DB),
-		struck: map[eventKind]int{}, emptied: map[string]time.Time{}, unlogged: map[rowKey]bool{},
-	}
-	w.operator.seen = map[string]time.Time{}
-	w.judges.droppedAt = map[string]int{}
+// lastingAfter replaces the hour for which a group of another client must be in use before the
+// nodes report its losses.
+const lastingAfter = 40 * time.Second
+
+// newInstallation returns nodes that have not started, and their database.
+func newInstallation(t *testing.T, s setup) (*sim.Cluster, *catalog) {
+	cluster := sim.NewClusterOf(t, s.nodes(), s.pipelineKeys())
+	tables := newCatalog(cluster.DB, s)
 
 	var pageTime time.Duration
-	if p.slowPages {
+	if s.slowPages {
 		pageTime = time.Second
 	}
-	s.PrepareNode = func(parts *node.Dependencies) {
-		parts.Timing.RoutineEvery = 5 * time.Minute // an hour takes seconds of CPU
+
+	cluster.PrepareNode = func(parts *node.Dependencies) {
+		// An idle hour takes a second of CPU.
+		parts.Timing.RoutineEvery = 2 * time.Minute
+		parts.Timing.LastingAfter = lastingAfter
+		if !s.threeNodes {
+			parts.Raft.ElectionTimeout *= 10 // as for a single node, which has no address
+		}
 
 		open := parts.NewSource
 		parts.NewSource = func(c *config.Config, p config.Pipeline, sel source.Selector, heals bool, log *slog.Logger) (database.Source, error) {
 			db, err := open(c, p, sel, heals, log)
-			return catalogSource{db, w.catalog, pageTime}, err
+			return catalogSource{db, tables, pageTime}, err
 		}
 	}
+	return cluster, tables
+}
+
+func newWorld(t *testing.T, p plan) *world {
+	w := &world{plan: p, struck: map[eventKind]int{}, emptied: map[string]time.Time{}, unlogged: map[rowKey]bool{}}
+	w.Cluster, w.catalog = newInstallation(t, p.setup)
+	w.operator.seen = map[string]time.Time{}
+	w.judges.droppedAt = map[string]int{}
 
 	for i, spec := range p.readers {
-		r := &reader{readerSpec: spec, name: fmt.Sprint(spec.kind, i), world: w}
+		r := &reader{readerSpec: spec, name: fmt.Sprint(spec.kind, i), world: w, offsets: map[rdkafka.PartitionKey]int64{}}
 		r.kept = map[rowKey]stored{}
 		w.readers = append(w.readers, r)
 	}
@@ -104,9 +122,6 @@ func newWorld(t *testing.T, p plan) *world {
 
 // begin starts the servers, and schedules the plan.
 func (w *world) begin() {
-	for _, table := range tableNames[:firstTables] {
-		w.catalog.commit(table, w.catalog.inserts(table, firstRows), true)
-	}
 	for _, topic := range w.plan.topics() {
 		w.createTopic(topic)
 	}
@@ -130,13 +145,16 @@ func (w *world) begin() {
 	}
 }
 
-// warmUp returns the time before the first event. The manual promises reports of losses only for a
-// group of another client that has been in use for an hour.
+// warmUp returns the time before the first event, in which the nodes get to know the groups.
 func (w *world) warmUp() time.Duration {
-	if w.plan.hasFrozenReader() && slices.ContainsFunc(w.plan.events, event.losesMessages) {
-		return time.Hour + time.Minute
+	const twoPolls = 2 * roster.PollEvery
+
+	if w.plan.hasReader(assigning) { // only its commits show that it is in use
+		w.after(twoPolls, func() { w.write(event{}) })
+		w.after(2*twoPolls+lastingAfter, func() { w.write(event{}) })
+		return 3*twoPolls + lastingAfter
 	}
-	return time.Minute
+	return twoPolls + lastingAfter
 }
 
 func (w *world) createTopic(topic string) {
@@ -174,7 +192,7 @@ func (w *world) run() {
 			return
 		}
 
-		// Most of a run is the wait for an hour to pass, in which looks would only cost CPU.
+		// In a wait for an hour to pass, frequent looks would only cost CPU.
 		nextLook = time.Now().Add(min(max(time.Since(w.lastStep)/10, 15*time.Second), time.Minute))
 	}
 }

@@ -1,0 +1,185 @@
+package consumers
+
+import (
+	"cmp"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+)
+
+// Events that are spread evenly hardly meet, and each resend heals what the earlier ones have
+// broken. So a seed enables only a few kinds (swarm testing), and draws a few events of those: close
+// together in time, and mostly for one table and one reader.
+
+// dice makes the random choices of a seed.
+type dice struct{ *rand.Rand }
+
+func (d dice) oneIn(n int) bool { return d.IntN(n) == 0 }
+
+func (d dice) upTo(limit time.Duration) time.Duration {
+	return time.Duration(d.Int64N(int64(limit))).Truncate(100 * time.Millisecond)
+}
+
+func oneOf[T any](d dice, choices ...T) T { return choices[d.IntN(len(choices))] }
+
+// pause is on the scale of a page, of a poll, or of the delay.
+func (d dice) pause() time.Duration { return d.upTo(oneOf(d, 2*time.Second, 15*time.Second, delay)) }
+
+func drawPlan(seed uint64) plan {
+	d := dice{rand.New(rand.NewPCG(seed, 0))}
+
+	p := plan{setup: d.drawSetup()}
+	p.readers = d.drawReaders(p.setup)
+	kinds := d.drawKinds(p)
+
+	// Three nodes cost five times the CPU of one, and differ from it only if one fails.
+	p.threeNodes = slices.Contains(kinds, killLeader) && d.oneIn(6)
+
+	for range oneOf(d, 1, 1, 2) {
+		e := episode{dice: d, plan: &p, kinds: kinds, table: d.drawTable(p.setup), reader: d.IntN(len(p.readers))}
+		e.draw()
+	}
+
+	slices.SortStableFunc(p.events, func(a, b event) int { return cmp.Compare(a.at, b.at) })
+	return p
+}
+
+func (d dice) drawSetup() (s setup) {
+	s.compacted = d.oneIn(4)
+	s.payload = s.compacted && d.oneIn(2)
+	s.slowPages = s.payload || d.oneIn(3)
+	s.namedTables, s.resends = d.oneIn(4), d.oneIn(2)
+
+	if d.oneIn(5) {
+		s.backfill = oneOf(d, backfill.Gaps, backfill.Off)
+	}
+
+	if !s.compacted {
+		s.sharedTopic, s.delayed = d.oneIn(2), !d.oneIn(3)
+		s.touch = oneOf(d, "", "", "", "", "", "", byMapping, byCondition)
+	}
+	return s
+}
+
+func (d dice) drawReaders(s setup) (readers []readerSpec) {
+	for i := range oneOf(d, 1, 2, 2, 3) {
+		r := readerSpec{kind: library, fromReplica: s.delayed && !d.oneIn(3)}
+		if d.oneIn(3) {
+			r.kind = oneOf(d, frozen, frozen, frozen, frozen, assigning, uncommitted)
+		}
+
+		if r.kind == library {
+			r.isolates, r.saysGone, r.deadLetters = d.oneIn(2), d.oneIn(2), d.oneIn(2)
+			if i > 0 && d.oneIn(3) {
+				r.startsAt = time.Second + d.upTo(4*time.Minute)
+			}
+		}
+		readers = append(readers, r)
+	}
+	return readers
+}
+
+func (d dice) drawTable(s setup) int {
+	if s.touch != "" && !d.oneIn(4) {
+		return slices.Index(tableNames, touchedTable)
+	}
+	return d.IntN(firstTables)
+}
+
+// drawKinds returns the kinds that a seed enables. They include writes, and at least one other.
+func (d dice) drawKinds(p plan) (kinds []eventKind) {
+	for len(kinds) < 2 {
+		kinds = nil
+		for _, k := range eventKinds() {
+			if k.fits(p.setup) && d.IntN(100) < k.percent && p.allows(k, kinds) {
+				kinds = append(kinds, k.kind)
+			}
+		}
+	}
+	return kinds
+}
+
+// allows reports whether the manual promises anything for a kind of event beside some others.
+func (p plan) allows(k kindOfEvent, others []eventKind) bool {
+	hasDrop := slices.Contains(others, drop)
+
+	switch {
+	case k.losesMessages && p.hasReader(uncommitted): // nothing shows its loss
+		return false
+	case k.kind == drop: // in a topic without tables, only a group's members show that it is blocked
+		return !p.hasReader(uncommitted) && (p.sharedTopic || !p.hasReader(assigning))
+	case k.kind == expireOffsets || k.kind == deleteTopic: // 'consumer skip' needs a committed offset
+		return !hasDrop || !p.hasReader(frozen, assigning)
+	}
+	return true
+}
+
+// episode is a burst of events. Often a reader is away meanwhile, Kafka then removes some of what
+// that reader has missed, and its return meets another burst.
+type episode struct {
+	dice
+
+	plan          *plan
+	kinds         []eventKind
+	table, reader int
+	now           time.Duration
+}
+
+func (e *episode) kindsIn(s stage) []eventKind {
+	return slicesx.Filter(e.kinds, func(kind eventKind) bool { return describe(kind).stage == s })
+}
+
+func (e *episode) draw() {
+	if len(e.plan.events) > 0 {
+		e.now = e.upTo(5 * time.Minute)
+	}
+
+	leaving := e.kindsIn(departure)
+	cleanups := e.kindsIn(cleanup)
+	if len(leaving) == 0 && len(cleanups) > 0 {
+		leaving = []eventKind{pause}
+	}
+	if len(leaving) == 0 {
+		e.drawBurst(2 + e.IntN(4))
+		return
+	}
+
+	left := len(e.plan.events)
+	e.add(oneOf(e.dice, leaving...))
+	e.plan.events[left].reader = e.reader
+	e.drawBurst(1 + e.IntN(4))
+
+	if len(cleanups) > 0 {
+		e.now += e.plan.delay() + sparedAge + 2*catalogPollEvery
+		e.add(oneOf(e.dice, cleanups...))
+	}
+
+	e.plan.events[left].lasts = e.now + e.pause() - e.plan.events[left].at
+	e.drawBurst(e.IntN(3))
+}
+
+func (e *episode) drawBurst(count int) {
+	kinds := e.kindsIn(burst)
+	for range count {
+		e.add(oneOf(e.dice, kinds...))
+	}
+}
+
+func (e *episode) add(kind eventKind) {
+	e.now += e.pause()
+	added := event{
+		kind: kind, at: e.now, lasts: oneOf(e.dice, e.pause(), e.upTo(4*time.Minute)),
+		table: e.table, reader: e.reader, choice: e.Uint64N(1000),
+	}
+
+	if e.oneIn(4) {
+		added.table = e.IntN(len(tableNames))
+	}
+	if e.oneIn(3) {
+		added.reader = e.IntN(len(e.plan.readers))
+	}
+	e.plan.events = append(e.plan.events, added)
+}
