@@ -4,13 +4,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -112,11 +112,11 @@ func (k *Keeper) inheritedSkips() []kafkasync.Fault {
 	}
 
 	renames := slicesx.Map(tables, func(table string) string { return k.record.Skipped[table] + " to " + table })
-	return []kafkasync.Fault{{
+	fault := kafkasync.Fault{
 		What: "a skipped table stays skipped, although its rule no longer matches it: it was renamed from " + human.ListUpTo(renames, maxListed),
 		Risk: "the table is published if its old rule is removed",
-		Fix:  adviseRules(tables, "if the table may be published"),
-	}}
+	}
+	return []kafkasync.Fault{*fault.WithFix(adviseRules(tables, "if the table may be published"))}
 }
 
 // credentials reports the credentials that a wildcard matches.
@@ -136,18 +136,19 @@ func (k *Keeper) credentials(covered []source.Coverage) (found []kafkasync.Fault
 	}
 
 	if len(withheld) > 0 {
-		found = append(found, kafkasync.Fault{
+		fault := kafkasync.Fault{
 			What: "a wildcard rule withholds the tables whose keys look like credentials: " + k.listColumns(withheld),
 			Risk: "consumers get no messages for these tables",
-			Fix:  adviseRules(withheld, "if the column is no secret"),
-		})
+		}
+		found = append(found, *fault.WithFix(adviseRules(withheld, "if the column is no secret")))
 	}
 	if len(published) > 0 {
-		found = append(found, kafkasync.Fault{
+		fault := kafkasync.Fault{
 			What: "a wildcard rule still publishes columns that look like credentials: " + k.listColumns(published),
 			Risk: "whoever reads the topics could use these sessions or tokens",
-			Fix:  adviseRules(published, "if the column is no secret") + "\nif it is one, delete the topic, and revoke those sessions or tokens",
-		})
+		}
+		fix := adviseRules(published, "if the column is no secret") + "\nif it is one, delete the topic, and revoke those sessions or tokens"
+		found = append(found, *fault.WithFix(fix))
 	}
 	return found
 }
@@ -159,16 +160,16 @@ func (k *Keeper) listColumns(tables []string) string {
 }
 
 // adviseRules returns the fix that gives each of some tables a rule of its own.
-func adviseRules(tables []string, whenToPublish string) string {
-	lines := []string{"put these rules first under the pipeline's tables, leave out 'skip: true' " + whenToPublish + ", and restart the nodes:"}
+func adviseRules(tables []string, whenToPublish step.List) step.List {
+	lines := []step.List{"put these rules first under the pipeline's tables, leave out 'skip: true' " + whenToPublish + ", and restart the nodes:"}
 	for _, table := range tables[:min(len(tables), maxListed)] {
-		lines = append(lines, "  - {"+source.MatchOf(table)+", skip: true}")
+		lines = append(lines, step.Config("  - {"+source.MatchOf(table)+", skip: true}"))
 	}
 
 	if len(tables) > maxListed {
 		lines = append(lines, "one skip rule with a wildcard can stand for many tables")
 	}
-	return strings.Join(lines, "\n")
+	return step.Join("\n", lines...)
 }
 
 // moves returns the renames after which nothing is published under the former name.

@@ -178,13 +178,13 @@ func (c *catalog) changeDocuments(ids []int64) {
 }
 
 // alter changes rows as DDL does: the log lacks them, and the catalog shows a gap.
-func (c *catalog) alter(table string, tx sourcetest.Tx, kind source.GapKind) {
+func (c *catalog) alter(table string, tx sourcetest.Tx, ddl sourcetest.DDL) {
 	c.commit(table, tx, false)
 	c.db.Commit(nil) // the DDL moves the end of the log
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.gaps = append(c.gaps, source.Gap{Table: table, To: c.db.EndPosition(), Kind: kind, Cause: "DDL"})
+	c.gaps = append(c.gaps, source.Gap{Table: table, To: c.db.EndPosition(), Kind: ddl.Gap, Cause: "DDL"})
 }
 
 func (c *catalog) unstoredGaps() []source.Gap {

@@ -10,7 +10,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/sim"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
-	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -213,7 +212,7 @@ func (w *world) detach(e event) bool {
 		w.unlogged[rowKey{table, id}] = true
 	}
 
-	w.catalog.alter(table, tx, source.GapPartition)
+	w.catalog.alter(table, tx, sourcetest.RemovePartition())
 	return true
 }
 
@@ -229,7 +228,7 @@ func (w *world) migrate(e event) bool {
 		tx = append(tx, step(sourcetest.Update, table, id, fmt.Sprint("migration ", w.catalog.changes)))
 	}
 
-	w.catalog.alter(table, tx, source.GapColumns)
+	w.catalog.alter(table, tx, sourcetest.RewriteColumn())
 	return true
 }
 
@@ -263,7 +262,7 @@ func (w *world) touchAll(e event) bool {
 	if e.choice%2 == 0 {
 		w.DB.Commit(sourcetest.Tx{step(sourcetest.Truncate, linesTable, 0, "")})
 	} else {
-		w.catalog.alter(linesTable, nil, source.GapColumns)
+		w.catalog.alter(linesTable, nil, sourcetest.RewriteColumn())
 	}
 	return true
 }

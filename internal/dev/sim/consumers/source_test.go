@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // catalogSource is a node's source. Like that of Postgres, it polls the catalog beside its stream.
@@ -87,7 +88,7 @@ func (s catalogSource) pollCatalog(ctx context.Context, state source.PipelineSta
 	})
 	for _, table := range slicesx.Without(s.catalog.captured(), source.TablesOf(stored)...) {
 		covered = append(covered, source.Coverage{Table: table, ID: table, Since: end})
-		gaps = append(gaps, source.Gap{Table: table, To: end, Cause: "the table is new"})
+		gaps = append(gaps, source.Gap{Table: table, To: end, Kind: sourcetest.AddTable().Gap, Cause: "the table is new"})
 	}
 
 	isNews := len(gaps) > 0 || !slices.Equal(covered, stored)
