@@ -27,6 +27,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -221,6 +222,9 @@ func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 	f.roles["b"] = "follower"
 	f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
 
+	silent := kafkasync.Fault{Kind: faultkind.NodeSilent, What: "it does not respond", Err: errors.New("nothing is listening at c:7400")}
+	fix := "start the node: " + step.Command("kafkasync run --node c") + "; if the node is running, check why it is unreachable at c:7400"
+
 	for _, id := range []string{"a", "b"} {
 		got := f.nodes[id].report.Status(t.Context())
 		if got.Cluster.Leader != "a" || len(got.Cluster.Nodes) != 3 || got.Pipelines[0].State != "streaming" {
@@ -229,11 +233,7 @@ func TestStatus_FollowerReportsWholeCluster(t *testing.T) {
 		want := []api.Node{
 			{ID: "a", Address: "a:7480", Raft: "a:7400", Role: "leader", Reachable: true},
 			{ID: "b", Address: "b:7480", Raft: "b:7400", Role: "follower", Reachable: true},
-			{ID: "c", Raft: "c:7400", Role: "follower", LastError: api.LastErrorOf(&kafkasync.Fault{
-				Kind: faultkind.NodeSilent, What: "it does not respond", Err: errors.New("nothing is listening at c:7400"),
-				Fix: "start the node: kafkasync run --node c; " +
-					"if the node is running, check why it is unreachable at c:7400",
-			})},
+			{ID: "c", Raft: "c:7400", Role: "follower", LastError: api.LastErrorOf(silent.WithFix(fix))},
 		}
 		if !reflect.DeepEqual(got.Cluster.Nodes, want) {
 			t.Errorf("node %s: got the nodes %+v, want %+v", id, got.Cluster.Nodes, want)
