@@ -25,9 +25,6 @@ func (d dice) upTo(limit time.Duration) time.Duration {
 
 func oneOf[T any](d dice, choices ...T) T { return choices[d.IntN(len(choices))] }
 
-// pause is on the scale of a page, of a poll, or of the delay.
-func (d dice) pause() time.Duration { return d.upTo(oneOf(d, 2*time.Second, 15*time.Second, delay)) }
-
 func drawPlan(seed uint64) plan {
 	d := dice{rand.New(rand.NewPCG(seed, 0))}
 
@@ -67,7 +64,7 @@ func (d dice) drawSetup() (s setup) {
 func (d dice) drawReaders(s setup) (readers []readerSpec) {
 	for i := range oneOf(d, 1, 2, 2, 3) {
 		r := readerSpec{kind: library, fromReplica: s.delayed && !d.oneIn(3)}
-		if d.oneIn(3) {
+		if d.oneIn(4) {
 			r.kind = oneOf(d, frozen, frozen, frozen, frozen, assigning, uncommitted)
 		}
 
@@ -91,28 +88,51 @@ func (d dice) drawTable(s setup) int {
 
 // drawKinds returns the kinds that a seed enables. They include writes, and at least one other.
 func (d dice) drawKinds(p plan) (kinds []eventKind) {
+	enable := func(kind eventKind) bool {
+		more := append(slices.Clip(kinds), kind)
+		isEnabled := describe(kind).fits(p.setup) && !slices.Contains(kinds, kind) && p.allows(more)
+		if isEnabled {
+			kinds = more
+		}
+		return isEnabled
+	}
+
 	for len(kinds) < 2 {
-		kinds = nil
 		for _, k := range eventKinds() {
-			if k.fits(p.setup) && d.IntN(100) < k.percent && p.allows(k, kinds) {
-				kinds = append(kinds, k.kind)
+			if d.IntN(100) < k.percent && enable(k.kind) && meets[k.kind] != nil && !d.oneIn(3) {
+				enable(oneOf(d, meets[k.kind]...))
 			}
 		}
 	}
 	return kinds
 }
 
-// allows reports whether the manual promises anything for a kind of event beside some others.
-func (p plan) allows(k kindOfEvent, others []eventKind) bool {
-	hasDrop := slices.Contains(others, drop)
+// meets lists for some kinds the events that they interfere with. Mostly, a seed enables one of
+// those too.
+var meets = map[eventKind][]eventKind{
+	compact:     {rebuild, detach},
+	retention:   {drop, create},
+	drop:        {pause},
+	killLeader:  {resend, rebuild},
+	failRestore: {rebuild, resend},
+	lateCommit:  {resend, killLeader},
+	touch:       {resend},
+}
+
+// allows reports whether the manual promises anything to the plan's readers after these events.
+func (p plan) allows(kinds []eventKind) bool {
+	has := func(kind eventKind) bool { return slices.Contains(kinds, kind) }
+	hasLoss := slices.ContainsFunc(kinds, func(kind eventKind) bool { return describe(kind).losesMessages })
 
 	switch {
-	case k.losesMessages && p.hasReader(uncommitted): // nothing shows its loss
+	case p.hasReader(uncommitted): // nothing shows that it has lost messages, or is blocked
+		return !hasLoss && !has(drop)
+	case !has(drop):
+		return true
+	case p.hasReader(assigning) && !p.sharedTopic: // in a topic without tables, only members count
 		return false
-	case k.kind == drop: // in a topic without tables, only a group's members show that it is blocked
-		return !p.hasReader(uncommitted) && (p.sharedTopic || !p.hasReader(assigning))
-	case k.kind == expireOffsets || k.kind == deleteTopic: // 'consumer skip' needs a committed offset
-		return !hasDrop || !p.hasReader(frozen, assigning)
+	case p.hasReader(frozen, assigning): // 'consumer skip' needs a committed offset
+		return !has(expireOffsets) && !has(deleteTopic)
 	}
 	return true
 }
@@ -125,14 +145,18 @@ type episode struct {
 	plan          *plan
 	kinds         []eventKind
 	table, reader int
-	now           time.Duration
+	now, pace     time.Duration
 }
+
+func (e *episode) pause() time.Duration { return e.upTo(e.pace) }
 
 func (e *episode) kindsIn(s stage) []eventKind {
 	return slicesx.Filter(e.kinds, func(kind eventKind) bool { return describe(kind).stage == s })
 }
 
 func (e *episode) draw() {
+	// These are the scales of a page, of a poll, of a replica's lag, and of the delay.
+	e.pace = oneOf(e.dice, 2*time.Second, 2*catalogPollEvery, replicaLag, delay)
 	if len(e.plan.events) > 0 {
 		e.now = e.upTo(5 * time.Minute)
 	}
@@ -143,14 +167,14 @@ func (e *episode) draw() {
 		leaving = []eventKind{pause}
 	}
 	if len(leaving) == 0 {
-		e.drawBurst(2 + e.IntN(4))
+		e.drawBurst(2 + e.IntN(3))
 		return
 	}
 
 	left := len(e.plan.events)
 	e.add(oneOf(e.dice, leaving...))
 	e.plan.events[left].reader = e.reader
-	e.drawBurst(1 + e.IntN(4))
+	e.drawBurst(1 + e.IntN(3))
 
 	if len(cleanups) > 0 {
 		e.now += e.plan.delay() + sparedAge + 2*catalogPollEvery
@@ -158,13 +182,23 @@ func (e *episode) draw() {
 	}
 
 	e.plan.events[left].lasts = e.now + e.pause() - e.plan.events[left].at
-	e.drawBurst(e.IntN(3))
+	e.drawBurst(oneOf(e.dice, 0, 0, 1, 2))
 }
 
+// drawBurst draws different kinds, and often a write before or after each.
 func (e *episode) drawBurst(count int) {
-	kinds := e.kindsIn(burst)
-	for range count {
-		e.add(oneOf(e.dice, kinds...))
+	kinds := slicesx.Without(e.kindsIn(burst), write)
+	e.Shuffle(len(kinds), func(i, j int) { kinds[i], kinds[j] = kinds[j], kinds[i] })
+
+	for _, kind := range kinds[:min(count, len(kinds))] {
+		if e.oneIn(2) {
+			e.add(write)
+		}
+		e.add(kind)
+	}
+
+	if len(kinds) == 0 || count > 0 && !e.oneIn(3) {
+		e.add(write)
 	}
 }
 
@@ -175,10 +209,10 @@ func (e *episode) add(kind eventKind) {
 		table: e.table, reader: e.reader, choice: e.Uint64N(1000),
 	}
 
-	if e.oneIn(4) {
+	if e.oneIn(5) {
 		added.table = e.IntN(len(tableNames))
 	}
-	if e.oneIn(3) {
+	if kind == rebuild || e.oneIn(3) { // one reader's rebuild must not harm another
 		added.reader = e.IntN(len(e.plan.readers))
 	}
 	e.plan.events = append(e.plan.events, added)

@@ -107,7 +107,8 @@ func (w *world) judgeRows() {
 	}
 }
 
-// judgeLastRecords is the reader that keeps each key's last record, whatever its headers say.
+// judgeLastRecords is the reader that keeps each key's last record. A new group would get the same,
+// so none may be for one group.
 //
 // It knows no sweeps, so it keeps a row whose delete has had no message. Without initial
 // snapshots, nobody has asked for the old rows on its behalf.
@@ -121,6 +122,10 @@ func (w *world) judgeLastRecords(table string, want rows) {
 				delete(got, id)
 			} else {
 				got[id] = cmp.Or(payload.Name, want[id], "a key")
+			}
+
+			if got[id] != "" && slices.ContainsFunc(record.Headers, func(h kafkasync.Header) bool { return h.Key == "for" }) {
+				got[id] = "a record that other groups skip"
 			}
 		}
 	}

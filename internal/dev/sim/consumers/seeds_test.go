@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 // After a change of what the seeds draw, the gate may need other ones to cover every feature.
 func TestConsumers_PassJudges(t *testing.T) {
 	covered := map[string]bool{}
-	for _, seed := range []uint64{3, 12, 35, 37, 67, 104, 109, 123, 140, 148, 275, 336, 357, 393} {
+	for _, seed := range []uint64{12, 18, 65, 71, 73, 80, 83, 120, 175, 178, 181, 298, 357, 362} {
 		struck := playSeed(t, seed).struck
 
 		for feature, isDrawn := range drawPlan(seed).features() {

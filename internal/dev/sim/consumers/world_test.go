@@ -201,6 +201,7 @@ func (w *world) run() {
 func (w *world) look() (over bool) {
 	if len(w.Running) == 0 {
 		w.judges.wellSince = time.Time{}
+		clear(w.operator.seen) // the next leader needs a poll before its status is current
 		return false
 	}
 
