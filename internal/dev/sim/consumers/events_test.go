@@ -187,9 +187,13 @@ func (w *world) create(event) bool {
 }
 
 // drop drops a table. Mostly, whoever did that has the truncate sent before the hour has passed.
+//
+// It spares a table that the config file names. The status would ask for an edit of that file,
+// which the operator cannot make.
 func (w *world) drop(e event) bool {
 	table, inUse := w.tableOf(e)
-	if !inUse || len(w.catalog.existing()) < firstTables {
+	isNamed := w.plan.namedTables && e.table < firstTables || w.plan.touch != "" && table == touchedTable
+	if !inUse || isNamed || len(w.catalog.existing()) < firstTables {
 		return false
 	}
 
