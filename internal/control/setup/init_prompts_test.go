@@ -137,8 +137,8 @@ func TestCollectSQLToRun_RequiresLimitOnWAL(t *testing.T) {
 	const limit = "ALTER SYSTEM SET max_slot_wal_keep_size = 51200;"
 	got := collectSQLToRun([]Finding{{Finding: kafkasync.Finding{ID: "P20", Severity: kafkasync.SeverityWarning, SQL: limit}}})
 
-	if !strings.HasPrefix(got, "  Required:") || !strings.HasSuffix(got, "\n    SELECT pg_reload_conf();\n") || !strings.Contains(got, limit) {
-		t.Errorf("got\n%s\nwant the limit and a reload as required statements", got)
+	if !strings.HasPrefix(got, "  Required:") || !strings.HasSuffix(got, "pg_reload_conf()\n") || !strings.Contains(got, limit) {
+		t.Errorf("got\n%s\nwant the limit as a required statement, and a reload after it", got)
 	}
 }
 

@@ -74,12 +74,12 @@ func collectSQLToRun(problems []Finding) string {
 	return text.String()
 }
 
-// formatFollowUpComment returns what has to follow a statement, such as an SQL comment that says to
-// restart Postgres. It returns "" if no step is needed.
+// formatFollowUpComment returns an SQL comment that names the manual step needed after a statement,
+// such as restarting Postgres. It returns "" if no step is needed.
 func formatFollowUpComment(sql string) string {
 	switch {
 	case strings.HasPrefix(sql, "ALTER SYSTEM SET max_slot_wal_keep_size"):
-		return " -- in MB, and at most what the disk has room for\n    SELECT pg_reload_conf();"
+		return " -- in MB, and at most what the disk has room for; then run SELECT pg_reload_conf()"
 	case strings.HasPrefix(sql, "ALTER SYSTEM"):
 		return " -- then restart Postgres"
 	case strings.HasPrefix(sql, "SET GLOBAL"):
