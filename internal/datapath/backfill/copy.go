@@ -263,8 +263,8 @@ func (c *copier) mayReplicaLackChanges(bf *Backfill) func(*kafkasync.Message) bo
 		caused = bf.Began
 	}
 
-	// An initial snapshot follows no change, and a touch has only some rows.
-	if bf.RepairsLostChanges() {
+	// An initial snapshot follows no change, and the publisher remembers the few rows of a Touch.
+	if bf.RepairsLostChanges() || bf.Kind == TouchAll {
 		c.lastRepairs[bf.Table] = timex.Later(bf.Began, c.lastRepairs[bf.Table])
 	}
 	caused = timex.Later(caused, c.lastRepairs[bf.Table])
@@ -329,7 +329,7 @@ func (c *copier) ensureConnected(ctx context.Context) (source.Reader, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.reader = reader
+		c.reader = withFormerNames(reader, c.Names)
 	}
 	return c.reader, nil
 }
