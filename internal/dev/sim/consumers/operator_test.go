@@ -137,7 +137,7 @@ func (w *world) skipMessageOfDroppedTable(status *api.Status, r *reader) {
 func (w *world) approveDeletes(c *api.Condition) {
 	isPrinted := func(command api.Command) bool { return strings.Contains(c.Fix, command.CommandLine()) }
 
-	for _, table := range tableNames {
+	for _, table := range append(slices.Clone(tableNames), linesTable) {
 		if approval := approvalOf(table); isPrinted(approval) {
 			w.command("tables/forget", approval)
 		}
