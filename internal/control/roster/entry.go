@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// entry is stored as JSON. It holds no offsets, so a healthy group causes no writes.
+// entry is stored as JSON. It holds no offsets of a running group, which thus causes no writes.
 //
 // The three times sum up the topics. A stored entry without topics stands for whichever topics its
 // group is found to have.
@@ -33,6 +33,9 @@ type topicEntry struct {
 	// Deleted is the last result of countDeleted. A client may leave such an offset in place until
 	// the partition gets its next message, so only an increase is a new loss.
 	Deleted int64 `json:"deleted,omitempty"`
+	// StoppedAt holds the positions of a stopped group that lags, by partition. Without them, a new
+	// leader would miss that the group has just returned, and has skipped deleted messages.
+	StoppedAt map[int32]int64 `json:"stopped_at,omitempty"`
 	// NewAt and LostTo are the last sums of those fields of the partitions' reports.
 	NewAt  int64 `json:"new_at,omitempty"`
 	LostTo int64 `json:"lost_to,omitempty"`
@@ -92,7 +95,7 @@ func (t *topicEntry) observe(s *sighting, polled *kafka.GroupTopic, now time.Tim
 	deleted := countDeleted(polled)
 	if cause := s.losses[polled.Topic]; cause != "" {
 		t.lose(cause, now)
-	} else if deleted > t.Deleted {
+	} else if deleted > t.Deleted || isAnyDeleted(t.StoppedAt, polled) {
 		t.lose(api.MessagesDeleted, now)
 	} else if s.sweepAtRisk[polled.Topic] && t.Loss == "" {
 		t.lose(api.SweepCompacted, now)
@@ -111,6 +114,7 @@ func (t *topicEntry) observe(s *sighting, polled *kafka.GroupTopic, now time.Tim
 		t.Returned = cmp.Or(t.Returned, now)
 	}
 	t.Deleted = deleted
+	t.StoppedAt = s.stoppedAt(polled, t.StoppedAt)
 }
 
 // addTopics remembers the group's new topics, as long as there is room. It returns the room left,

@@ -62,3 +62,35 @@ func countDeleted(t *kafka.GroupTopic) (deleted int64) {
 	}
 	return deleted
 }
+
+// isAnyDeleted reports whether the start of a partition has passed its offset.
+func isAnyDeleted(offsets map[int32]int64, t *kafka.GroupTopic) bool {
+	for p, offset := range offsets {
+		if offset < t.Starts[p] {
+			return true
+		}
+	}
+	return false
+}
+
+// stoppedAt returns the next value of topicEntry.StoppedAt.
+func (s *sighting) stoppedAt(t *kafka.GroupTopic, stored map[int32]int64) map[int32]int64 {
+	if s.active {
+		return nil
+	}
+
+	offsets := map[int32]int64{}
+	isBehind := false
+	for p, at := range s.positions[t.Topic] {
+		if earlier, isStored := stored[p]; isStored && !at.committed { // a new leader assumes the end
+			at.offset = max(earlier, t.Starts[p])
+		}
+		offsets[p] = at.offset
+		isBehind = isBehind || at.offset < t.Ends[p]
+	}
+
+	if !isBehind {
+		return nil
+	}
+	return offsets
+}

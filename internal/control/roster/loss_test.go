@@ -243,6 +243,18 @@ func TestRoster_ReportsDeletedMessagesOnce(t *testing.T) {
 	})
 }
 
+func TestRoster_NextLeaderFindsSkipOfGroupThatWasStopped(t *testing.T) {
+	for start, want := range map[int64]string{5: "", 6: "indexer returned"} {
+		withRoster(t, func(f *fixture) {
+			f.poll(time.Minute, indexerGroup(false, offsets{0, 5, 9}))
+			f.changeLeader()
+
+			f.poll(time.Minute, indexerGroup(true, offsets{start, 20, 20}))
+			f.expectReport(want)
+		})
+	}
+}
+
 func TestRoster_IgnoresResendThatPrecedesSkip(t *testing.T) {
 	withRoster(t, func(f *fixture) {
 		f.poll(time.Minute, indexerGroup(true, offsets{0, 5, 9}))
