@@ -13,7 +13,7 @@ CREATE TABLE "Order Items" ("SKU" text PRIMARY KEY, n bigint NOT NULL DEFAULT 0)
 CREATE TABLE scratch (id bigint PRIMARY KEY);
 CREATE TABLE wide (id int PRIMARY KEY, n bigint NOT NULL DEFAULT 0);
 INSERT INTO wide SELECT generate_series(1, 2000);
-CREATE TABLE tokens (id uuid PRIMARY KEY, n bigint NOT NULL DEFAULT 0);
+CREATE TABLE devices (id uuid PRIMARY KEY, n bigint NOT NULL DEFAULT 0);
 CREATE TABLE numbers (id int PRIMARY KEY, n bigint NOT NULL DEFAULT 0);
 CREATE TABLE docs (id bigint PRIMARY KEY, body text NOT NULL, n bigint NOT NULL DEFAULT 0);
 ALTER TABLE docs ALTER body SET STORAGE EXTERNAL;
@@ -73,7 +73,7 @@ func loadTables() []*loadTable {
 	return []*loadTable{
 		singleKeyTable("items", "items", "id", "$1"),
 		singleKeyTable("orders", `"Order Items"`, `"SKU"`, regions+" || ' ' || $1"),
-		singleKeyTable("tokens", "tokens", "id", "md5($1::text)::uuid"),
+		singleKeyTable("devices", "devices", "id", "md5($1::text)::uuid"),
 		singleKeyTable("numbers", "numbers", "id", "$1"),
 		singleKeyTable("coded", "coded", "code", "'c' || $1"),
 		singleKeyTable("sales", "sales", "id", "$1"),
