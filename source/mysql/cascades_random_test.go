@@ -236,7 +236,11 @@ func (r *streamReader) readUntilDone(t *testing.T, each func(*source.Change)) {
 				each(c)
 			}
 		}
-		r.altered = append(r.altered, b.Altered...)
+		for _, a := range b.Altered {
+			if a.DroppedSchema == "" { // other tests drop their databases on the same server
+				r.altered = append(r.altered, a)
+			}
+		}
 	}
 	r.pos = b.Pos
 }
