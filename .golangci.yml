@@ -44,6 +44,9 @@ linters:
     - nolintlint
 
   settings:
+    errcheck:
+      # The result is the receiver.
+      exclude-functions: ["(*github.com/kafkasync/kafkasync.Fault).WithFix"]
     staticcheck:
       # The linter's default list, without S1005: errcheck wants the blank identifier in _ = <-errs.
       checks: [all, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -S1005]

@@ -169,7 +169,7 @@ func startIndexer(t *testing.T, cfg consumer.Config, url, search, relation strin
 		if err != nil {
 			return nil, err
 		}
-		defer db.Close(ctx)
+		defer func() { _ = db.Close(ctx) }()
 
 		err = db.QueryRow(ctx, "SELECT json_object_agg(id, r) FROM "+relation+" r WHERE id = ANY($1)", ids).Scan(&found)
 		return found, err

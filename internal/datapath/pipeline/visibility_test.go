@@ -103,7 +103,7 @@ func TestVisibility_HoldsCheckpointButNotMessages(t *testing.T) {
 
 		r.primary.commitInvisibly(1)
 		r.db.Commit(insert(2))
-		time.Sleep(20 * time.Second)
+		sleep(20 * time.Second)
 		if got := r.position(); got != before {
 			t.Errorf("got the checkpoint %s while a commit waits, want %s", got, before)
 		}
@@ -112,7 +112,7 @@ func TestVisibility_HoldsCheckpointButNotMessages(t *testing.T) {
 		}
 
 		r.primary.confirm()
-		time.Sleep(time.Second)
+		sleep(time.Second)
 		if got := r.position(); got != r.db.EndPosition() {
 			t.Errorf("got the checkpoint %s, want %s", got, r.db.EndPosition())
 		}
@@ -126,18 +126,18 @@ func TestVisibility_PublishesLateCommitAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startWithStandby(t)
 		r.db.Commit(insert(1))
-		time.Sleep(time.Second)
+		sleep(time.Second)
 
 		r.primary.commitInvisibly(2)
-		time.Sleep(31 * time.Second)
+		sleep(31 * time.Second)
 		r.primary.confirm()
-		time.Sleep(time.Second)
+		sleep(time.Second)
 		if _, err := r.stop(); !errors.Is(err, source.ErrRestart) {
 			t.Fatalf("got %v, want a restart", err)
 		}
 
 		r.run(t, r.p)
-		time.Sleep(time.Hour)
+		sleep(time.Hour)
 		if _, err := r.stop(); !errors.Is(err, errDone) {
 			t.Errorf("got %v, want only one restart", err)
 		}
@@ -175,14 +175,14 @@ func TestVisibility_ChangesFlowWhileServerRefusesToAnswer(t *testing.T) {
 		r.primary.change(func() { r.primary.refusal = errors.New("too many connections") })
 		for id := range int64(3) {
 			r.db.Commit(insert(id))
-			time.Sleep(time.Second)
+			sleep(time.Second)
 		}
 		if got := len(r.published.keys()); got != 3 || r.position() != before {
 			t.Errorf("got %d messages and the checkpoint %s, want 3 and %s", got, r.position(), before)
 		}
 
 		r.primary.change(func() { r.primary.refusal = nil })
-		time.Sleep(wait.MaxPause + time.Second)
+		sleep(wait.MaxPause + time.Second)
 		if got := r.position(); got != r.db.EndPosition() {
 			t.Errorf("got the checkpoint %s, want %s", got, r.db.EndPosition())
 		}
@@ -199,17 +199,17 @@ func TestVisibility_FullQueueStopsChangesOnlyUntilRestartIsCertain(t *testing.T)
 			r.db.Commit(insert(id + 1))
 		}
 
-		time.Sleep(20 * time.Second)
+		sleep(20 * time.Second)
 		if got := len(r.published.keys()); got > commits {
 			t.Errorf("got all %d messages, want the queue of commits to be bounded", got)
 		}
-		time.Sleep(20 * time.Second)
+		sleep(20 * time.Second)
 		if got := len(r.published.keys()); got != commits+1 {
 			t.Errorf("got %d messages, want %d", got, commits+1)
 		}
 
 		r.primary.confirm()
-		time.Sleep(time.Second)
+		sleep(time.Second)
 		if _, err := r.stop(); !errors.Is(err, source.ErrRestart) {
 			t.Errorf("got %v, want a restart", err)
 		}
@@ -228,7 +228,7 @@ func TestVisibility_BackfillReadsAfterEarlierChangesAreVisible(t *testing.T) {
 			_, err := out.ReserveSequenceNumbers(t.Context(), 10)
 			reserved <- err
 		}()
-		time.Sleep(10 * time.Second)
+		sleep(10 * time.Second)
 		if len(reserved) > 0 {
 			t.Error("got sequence numbers while an earlier change is invisible")
 		}

@@ -17,8 +17,8 @@ type simDocuments struct {
 	query string
 }
 
-func (s simDocuments) AwaitVisible(ctx context.Context, commits []source.Commit) error {
-	return s.db.standby.awaitVisible(ctx, commits)
+func (d simDocuments) AwaitVisible(ctx context.Context, commits []source.Commit) error {
+	return d.db.standby.awaitVisible(ctx, commits)
 }
 
 func (d simDocuments) Load(_ context.Context, keys []string, each func(int, []source.Field, error) error) error {

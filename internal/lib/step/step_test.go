@@ -13,8 +13,10 @@ func TestList_KeepsKindsThroughConcatenation(t *testing.T) {
 	l := "run " + step.Command("a") + step.Prose("") + step.Command(" b") + step.SQL("") + ", then " + step.SQL("c;")
 
 	want := []kafkasync.Step{
-		{Kind: kafkasync.StepProse, Text: "run "}, {Kind: kafkasync.StepCommand, Text: "a b"},
-		{Kind: kafkasync.StepProse, Text: ", then "}, {Kind: kafkasync.StepSQL, Text: "c;"},
+		{Kind: kafkasync.StepProse, Text: "run "},
+		{Kind: kafkasync.StepCommand, Text: "a b"},
+		{Kind: kafkasync.StepProse, Text: ", then "},
+		{Kind: kafkasync.StepSQL, Text: "c;"},
 	}
 	if got := l.All(); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
