@@ -41,6 +41,11 @@ func (repo *Repository) startEach(ctx context.Context, tables []string, template
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 
+	gaps := map[string][]source.Gap{}
+	for _, g := range repo.View().Gaps {
+		gaps[g.Table] = append(gaps[g.Table], g)
+	}
+
 	started := make([]backfill.Backfill, len(tables))
 	errs := make([]error, len(tables))
 	free := make(chan struct{}, maxConcurrentStarts)
@@ -51,6 +56,9 @@ func (repo *Repository) startEach(ctx context.Context, tables []string, template
 			defer func() { <-free }()
 			bf := template
 			bf.Table = table
+			if bf.Kind == backfill.Resend {
+				bf.Approves = append([]source.Gap{}, gaps[table]...)
+			}
 			started[i], errs[i] = repo.Save(ctx, bf, nil)
 		})
 	}

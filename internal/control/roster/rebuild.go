@@ -119,9 +119,15 @@ func (t *topicEntry) isRebuiltByHand(group, topic string, with rebuilder) bool {
 
 // owedTables returns the tables that no backfill makes up for yet.
 func (t *topicEntry) owedTables(group, topic string, with rebuilder) []table {
+	// A poll sees the group's return some time after the operator does. Compaction may remove a
+	// sweep even within that time.
+	readsSince := t.Returned.Add(-pollSlack)
+	if len(with.compactedSweeps(topic)) > 0 {
+		readsSince = cmp.Or(t.Returned, t.RebuildSince)
+	}
+
 	coversLoss := func(b *backfill.Backfill) bool {
-		// A poll sees the group's return some time after the operator does.
-		isRead := !b.Began.Before(t.Lost) && b.Began.After(t.Returned.Add(-pollSlack))
+		isRead := !b.Began.Before(t.Lost) && !b.Began.Before(readsSince)
 		return !hasEndedEarly(b) && (b.Began.IsZero() || isRead)
 	}
 

@@ -84,7 +84,8 @@ func (w *worker) postponeSweepIfRisky(ctx context.Context, b *activeBackfill) bo
 // decide, the fault's Class is kafkasync.Wait. A restart does not change the result, because all
 // inputs are either stored or measured again.
 func (w *worker) reasonToPostponeSweep(b *activeBackfill, count source.RowCount) *kafkasync.Fault {
-	if b.Kind.policy().guard == unguarded || !w.guardsTable(b.Table) {
+	isGuarded := b.Kind.policy().guard != unguarded || w.hasUnapprovedLoss(&b.Backfill)
+	if !isGuarded || !w.guardsTable(b.Table) {
 		return nil
 	}
 
@@ -106,6 +107,14 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill, count source.RowCount)
 		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
 	}
 	return nil
+}
+
+// hasUnapprovedLoss reports whether a table may have lost rows since its Resend was ordered.
+func (w *worker) hasUnapprovedLoss(b *Backfill) bool {
+	isUnapproved := func(g source.Gap) bool {
+		return g.Table == b.Table && g.MayHaveLostRows() && !slices.Contains(b.Approves, g)
+	}
+	return b.Approves != nil && slices.ContainsFunc(w.Repository.View().Gaps, isUnapproved)
 }
 
 // guardsTable reports whether the delete guard applies to any sweep of a table.

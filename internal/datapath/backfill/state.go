@@ -81,6 +81,9 @@ type Backfill struct {
 
 	// CountAtStart is the table's source.RowCount when the backfill started.
 	CountAtStart int64 `json:"count_at_start,omitempty"`
+	// Approves holds the gaps that the table had when an operator ordered a Resend, which may be
+	// none. The order approves no later loss. It is nil up to format 12.
+	Approves []source.Gap `json:"approves,omitzero"`
 	// Withheld is set from when the delete guard asks an operator until the sweep is sent, even if
 	// the backfill starts over.
 	Withheld bool `json:"withheld,omitempty"`

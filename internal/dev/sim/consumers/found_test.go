@@ -157,3 +157,19 @@ func TestRebuild_ComesForClientThatHasNothingToCommit(t *testing.T) {
 		event{kind: write, at: 10 * second},
 		event{kind: retention, at: 150 * second})
 }
+
+func TestResend_ApprovesNoLaterLoss(t *testing.T) {
+	mustPass(t, setup{slowPages: true}, oneSync,
+		event{kind: resend, table: 1},
+		event{kind: failRestore, at: 700 * time.Millisecond, lasts: 15 * second, table: 1, choice: 125})
+}
+
+func TestRebuild_DoesNotCountIfItsSweepWasCompactedBeforeReturn(t *testing.T) {
+	mustPass(t, setup{compacted: true, slowPages: true}, oneSync,
+		event{kind: pause, at: 1900 * time.Millisecond, lasts: 94 * second},
+		event{kind: write, at: 2400 * time.Millisecond, table: 2, choice: 548},
+		event{kind: deleteTopic, at: 6400 * time.Millisecond, table: 2, choice: 77},
+		event{kind: write, at: 12200 * time.Millisecond, table: 2, choice: 381},
+		event{kind: rebuild, at: 15700 * time.Millisecond, table: 2, choice: 78},
+		event{kind: compact, at: 95300 * time.Millisecond, table: 2, choice: 479})
+}
