@@ -55,7 +55,10 @@ type existingTables struct {
 
 func (e existingTables) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	covered = slicesx.Filter(covered, func(c source.Coverage) bool { return e.catalog.exists(c.Table) })
-	return e.PipelineState.SaveCapturedTables(ctx, covered, gaps)
+
+	// As on Postgres, a new slot forgets no table that is gone.
+	gone := slicesx.WithoutFunc(e.CapturedTables(), func(c source.Coverage) bool { return e.catalog.exists(c.Table) })
+	return e.PipelineState.SaveCapturedTables(ctx, append(covered, gone...), gaps)
 }
 
 func (s catalogSource) Open(ctx context.Context, from source.Position, state source.PipelineState) (source.Stream, error) {
