@@ -163,15 +163,15 @@ func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *tes
 		t.Errorf("consume: got %q, want a message", got)
 	}
 
-	// Most rows are gone and no message says so. Only the Redis store, which has applied the
-	// deletes, does not wait for an operator.
+	// Most rows are gone and no message says so. The index's pass waits for an operator. Redis has
+	// applied the deletes, and the HTTP store's sweep knows from the row count that they were logged.
 	w.lose("id >= 1000")
 	w.restart()
 
 	w.sandbox.awaitStores(t, "withheld deletes", func(stores []api.Store) bool {
 		return len(stores) == 3 && !slices.ContainsFunc(stores, func(s api.Store) bool {
 			held := strings.Contains(fmt.Sprint(health.SingleStoreProblems(&s)), "not deleted yet")
-			return held != (s.Name != "cache") || s.Name != "app" && s.State != api.StoreFollowing
+			return held != (s.Name == "search") || s.Name != "app" && s.State != api.StoreFollowing
 		})
 	})
 	if docs, err := w.search.all(t.Context()); err != nil || docs["2999"] == nil {
@@ -179,7 +179,6 @@ func TestEmbeddedBroker_StoresStayInSyncAfterNodeKillsAndMigrationToKafka(t *tes
 	}
 
 	w.sandbox.mustRun(t, "store", "adopt", "search", "--yes")
-	w.sandbox.mustRun(t, "store", "adopt", "app", "--yes")
 	w.awaitEqual("store adopt")
 	w.sandbox.awaitFollowing(t)
 

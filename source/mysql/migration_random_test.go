@@ -67,6 +67,7 @@ type judgedTable struct {
 
 	statements []string // of all rounds, for a failure's message
 
+	hasColumnGrants       bool
 	isNew, hasUnloggedDDL bool
 	before                []map[string]string // the rows at the start of the round
 	want                  []string            // a line for each write
@@ -118,6 +119,7 @@ func (f *ddlFixture) addTable(harmless, payload, hidesColumns bool) *judgedTable
 		columns = "(" + strings.Join(payloadColumns, ", ") + ")"
 	}
 	f.mustRun(table, table.create())
+	table.hasColumnGrants = columns != ""
 	f.mustRun(table, "GRANT SELECT "+columns+" ON "+name+" TO "+f.user)
 
 	for range 4 {
@@ -405,6 +407,11 @@ func (f *ddlFixture) judge(table *judgedTable, changes []string, gaps []source.G
 	missing := slicesx.Without(table.want, got...)
 	for _, line := range got {
 		missing = slicesx.Without(missing, table.underFormerKey[line]...)
+	}
+
+	// MariaDB hides from a user with column grants that a table has no foreign key.
+	if table.hasColumnGrants && f.db.server.Flavour() == "mariadb" {
+		gaps = slicesx.WithoutFunc(gaps, func(g source.Gap) bool { return g.Kind == source.GapUnfollowed })
 	}
 
 	switch {

@@ -89,8 +89,6 @@ func (p plan) hasReader(kinds ...readerKind) bool {
 	return slices.ContainsFunc(p.readers, func(r readerSpec) bool { return slices.Contains(kinds, r.kind) })
 }
 
-func (e event) losesMessages() bool { return describe(e.kind).losesMessages }
-
 // loadsByHand reports whether the config file declines initial snapshots and automatic rebuilds.
 func (s setup) loadsByHand() bool { return s.backfill != "" }
 
