@@ -34,6 +34,8 @@ type drawnTable struct {
 	harmless bool // it gets only DDL that must resend nothing
 	columns  []drawnColumn
 	serial   int
+
+	hasColumnGrants bool
 }
 
 // payloadColumns are the names that no statement takes away.

@@ -67,7 +67,6 @@ type judgedTable struct {
 
 	statements []string // of all rounds, for a failure's message
 
-	hasColumnGrants       bool
 	isNew, hasUnloggedDDL bool
 	before                []map[string]string // the rows at the start of the round
 	want                  []string            // a line for each write
