@@ -124,6 +124,9 @@ type Change struct {
 // LocalTime returns the commit time by the local clock.
 func (c *Change) LocalTime() time.Time { return c.Committed.Add(-c.ClockOffset) }
 
+// Commit returns the change's transaction.
+func (c *Change) Commit() Commit { return Commit{Pos: c.Place, Xid: c.Xid, At: c.LocalTime()} }
+
 // Alteration is DDL that may change query results without producing row events. Only the binlog has
 // DDL; for Postgres, see Trace.Identity.
 type Alteration struct {

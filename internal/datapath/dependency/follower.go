@@ -106,7 +106,7 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 		return dst
 	}
 
-	table.commit = commitOf(c)
+	table.commit = c.Commit()
 	for _, u := range table.rootOf {
 		u.updates.Add(1)
 	}
@@ -132,9 +132,9 @@ func (t *Tracker) AppendDocumentMessages(dst []kafkasync.Message, buf *route.Buf
 			t.addSkippedRow(e, e.now, e.layout.checksum(c))
 		case !changed:
 		case c.Op == kafkasync.Truncated:
-			t.addPass(e.gen, commitOf(c), source.CauseUnknown, e.table, "was truncated")
+			t.addPass(e.gen, c.Commit(), source.CauseUnknown, e.table, "was truncated")
 		case e.lookup == nil || e.streamBuilder == nil:
-			t.addPass(e.gen, commitOf(c), source.CauseLoggedRows, e.table, "has changed")
+			t.addPass(e.gen, c.Commit(), source.CauseLoggedRows, e.table, "has changed")
 		default:
 			before := len(dst)
 			dst = t.updateDocumentsForRow(dst, buf, e, c, remembered)
@@ -167,27 +167,23 @@ func (t *Tracker) appendOrQueueAffectedDocuments(
 
 	switch {
 	case e.layout.lossy, slices.ContainsFunc(inputs, isMissing):
-		t.addPass(e.gen, commitOf(c), source.CauseLoggedRows, e.table,
+		t.addPass(e.gen, c.Commit(), source.CauseLoggedRows, e.table,
 			"has changed, and the WAL or binlog lacks a value that is needed to find the affected documents")
 	case !e.lookup.Direct:
 		var d doubt
 		if c.Op == kafkasync.Updated && e.column == "" {
 			d.checksum = e.layout.checksum(c)
-			d.cascaded = e.table != e.gen.Table && e.gen.root.commit == commitOf(c)
+			d.cascaded = e.table != e.gen.Table && e.gen.root.commit == c.Commit()
 		}
-		t.addChangedRow(e, commitOf(c), inputs, d)
+		t.addChangedRow(e, c.Commit(), inputs, d)
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }):
 		// A NULL refers to no document, because keys are never NULL.
 	default:
 		var err error
 		if dst, err = e.streamBuilder.AppendUpdateForKey(dst, buf, c, inputs); err != nil {
-			t.addPass(e.gen, commitOf(c), source.CauseLoggedRows, e.table,
+			t.addPass(e.gen, c.Commit(), source.CauseLoggedRows, e.table,
 				"has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}
 	return dst
-}
-
-func commitOf(c *source.Change) source.Commit {
-	return source.Commit{Pos: c.Place, Xid: c.Xid, At: c.LocalTime()}
 }

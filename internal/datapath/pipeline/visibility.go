@@ -89,7 +89,7 @@ func (w *visibilityWatch) tryAdd(b watchedBatch) bool {
 func commitsOf(b *source.Batch) (commits []source.Commit) {
 	for i := range b.Changes {
 		if c := &b.Changes[i]; i == 0 || c.Place != b.Changes[i-1].Place {
-			commits = append(commits, source.Commit{Pos: c.Place, Xid: c.Xid, At: c.Committed})
+			commits = append(commits, c.Commit())
 		}
 	}
 	return commits
