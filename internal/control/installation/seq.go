@@ -23,8 +23,7 @@ func (t *Topics) SeqFloor(ctx context.Context, tables []source.Coverage) (int64,
 		return 0, nil
 	}
 
-	existing := slicesx.WithoutFunc(tables, source.Coverage.IsDropped)
-	topics, _ := t.cfg.Router.Topics(source.TablesOf(existing)) // the pipeline reports the error
+	topics, _ := t.cfg.Router.Topics(source.TablesOf(source.PublishedTables(tables))) // the pipeline reports the error
 	samples, err := scan.FindWriters(ctx, t.cfg.Reader, slicesx.Map(topics, func(t route.Topic) string { return t.Name }))
 	if err != nil {
 		return 0, fmt.Errorf("reading the seq of the former owner: %w", err)
