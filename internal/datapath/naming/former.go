@@ -115,7 +115,7 @@ func (k *Keeper) Review(stored, next []source.Coverage, gaps []source.Gap) ([]so
 
 	next = withDropsOfFormerNames(stored, next, k.former.Load())
 
-	// The run goes on for a moment. If a table has taken a former name, the backfill for its gap
+	// The run lasts a moment longer. If a table has taken a former name, the backfill for its gap
 	// must read that table, and not the renamed one.
 	former := newFormerNames(storedFormerNames(next))
 	k.former.Store(former)

@@ -16,7 +16,7 @@ type Storage interface {
 // rebuilds the entries of that list, and has none for a skipped table.
 type record struct {
 	// Skipped maps the new name of a skipped table to the name in its skip rule. An entry outlasts
-	// the table: the log may be read again, and a restore creates the table anew.
+	// the table: the log may be read again, and a restore recreates the table.
 	Skipped map[string]string `json:"skipped,omitempty"`
 	// IDs holds the source's id of each table that is skipped by name: see source.RenameObserver.
 	IDs map[string]string `json:"ids,omitempty"`

@@ -22,7 +22,7 @@ import (
 // keep flowing. It is safe for concurrent use.
 type topicGate struct {
 	owner Owner
-	// mayWait reports whether the run goes on without a topic that Kafka refuses.
+	// mayWait reports whether the run continues without a topic that Kafka refuses.
 	mayWait func(topic string) bool
 	log     *slog.Logger
 

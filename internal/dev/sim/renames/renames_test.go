@@ -122,7 +122,7 @@ func TestRenamedTable_GetsNoFormerNameInQuickSwap(t *testing.T) {
 		w.settle()
 
 		if got := w.Status().Pipelines[0].Epoch; got != epoch {
-			w.T.Errorf("got the epoch %d, want the run of epoch %d to go on", got, epoch)
+			w.T.Errorf("got the epoch %d, want the run of epoch %d to continue", got, epoch)
 		}
 		w.expectProblems()
 	})
