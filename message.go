@@ -1,6 +1,7 @@
 package kafkasync
 
 import (
+	"bytes"
 	"fmt"
 	"math"
 	"strconv"
@@ -72,6 +73,10 @@ type Message struct {
 	// Installation is the random id of the kafkasync installation that has published the message.
 	// It is "" with the embedded broker, and in messages from before v0.13.0.
 	Installation string
+	// Changes has the old and the new value of each tracked column that has changed, as compact
+	// JSON: {"state":["open","paid"]}. It is nil if there is nothing to report, which never means
+	// that the message can be skipped. A message with Changes is never merged with another.
+	Changes []byte
 
 	// Extra holds the headers that this release does not know, which a newer release may have
 	// written. They follow the known headers. Code that republishes a message must keep them.
@@ -125,6 +130,9 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 	if m.Dropped {
 		add("dropped", append(buf, '1'))
 	}
+	if m.Changes != nil {
+		add("changes", append(buf, m.Changes...))
+	}
 
 	add("seq", strconv.AppendInt(buf, m.Seq, 10))
 	return append(dst, m.Extra...), buf
@@ -146,6 +154,8 @@ func (m *Message) SetHeader(key string, value []byte) error {
 		m.Pos = string(value)
 	case "dropped":
 		m.Dropped = true
+	case "changes":
+		m.Changes = bytes.Clone(value)
 	case "for":
 		m.For = string(value)
 	case "seq", "ts", "delay", "delayed", "sweep", "xid", "routine":

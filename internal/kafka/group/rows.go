@@ -9,7 +9,7 @@ import (
 
 // MessageIndexByRow finds earlier messages about the same database row, so that duplicates can be
 // merged. The caller keeps the messages in a slice, and this type maps each row to the slice index
-// of its newest message. Tombstones are never treated as duplicates.
+// of its newest message. Tombstones and messages with Changes are never treated as duplicates.
 //
 // For each incoming message, call Find. If the message then becomes its row's newest entry in the
 // slice, call SetNewestIndex.
@@ -48,12 +48,14 @@ func (r *MessageIndexByRow) IgnoreEarlierMessages() { r.from = r.end }
 func (r *MessageIndexByRow) Find(messages []kafkasync.Message, m *kafkasync.Message) (int, bool) {
 	r.last = r.Hash(m)
 	at, ok := r.newest[r.last]
-	if !ok || at < r.from || m.Value == nil {
+	if !ok || at < r.from || !canMerge(m) {
 		return 0, false
 	}
 	o := &messages[at]
-	return at, o.Value != nil && o.Pipeline == m.Pipeline && o.Table == m.Table && bytes.Equal(o.Key, m.Key) && bytes.Equal(o.Value, m.Value)
+	return at, canMerge(o) && o.Pipeline == m.Pipeline && o.Table == m.Table && bytes.Equal(o.Key, m.Key) && bytes.Equal(o.Value, m.Value)
 }
+
+func canMerge(m *kafkasync.Message) bool { return m.Value != nil && m.Changes == nil }
 
 // SetNewestIndex records where a row's newest message is in the caller's slice of
 // messages. The row is the one that the preceding call of Find looked up.
