@@ -33,6 +33,10 @@ type ViewFinder interface {
 // IsFormerName reports whether the entry is a name under which a renamed table is still published.
 func (c Coverage) IsFormerName() bool { return c.DropState == DropRenamed }
 
+// HasMoved reports whether the entry is the old name of a renamed table, whose consumers get nothing
+// more, and have had no decision by an operator.
+func (c Coverage) HasMoved() bool { return c.RenamedTo != "" && c.DropState == DropSettled }
+
 // IsGone reports whether nothing is published under the entry's name any more.
 func (c Coverage) IsGone() bool { return c.IsDropped() && !c.IsFormerName() }
 

@@ -115,6 +115,16 @@ func (m *Memory) capturedTables() (captured []source.Coverage) {
 	return captured
 }
 
+// Rename gives a table another name in its later changes. A Row still calls it by its first name.
+func (m *Memory) Rename(table, to string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	renamed := *m.tables[table]
+	renamed.Name = to
+	m.tables[table] = &renamed
+}
+
 // Commit appends a transaction to the log.
 func (m *Memory) Commit(tx Tx) {
 	m.mu.Lock()

@@ -24,7 +24,7 @@ func (op *Operator) forgetTable(ctx context.Context, cmd api.ForgetTable) (api.R
 		return api.Result{}, err
 	}
 	cmd.Table = restoreShellStrippedQuotes(cmd.Table)
-	if dropped := op.droppedTablesMatching(m.Name, cmd.Table); len(dropped) > 0 || cmd.Truncate {
+	if dropped := op.droppedTablesMatching(m, cmd.Table); len(dropped) > 0 || cmd.Truncate {
 		return op.forgetDroppedTables(ctx, m, cmd, dropped)
 	}
 

@@ -3,10 +3,12 @@ package admin
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
+	"github.com/kafkasync/kafkasync/internal/datapath/naming"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -14,8 +16,13 @@ import (
 )
 
 // droppedTablesMatching returns the dropped tables that await their truncate, and match a pattern.
-func (op *Operator) droppedTablesMatching(pipeline, pattern string) []string {
-	awaiting := source.TablesOf(cluster.PipelineState(op.Peers, pipeline).Dropped)
+// The old name of a renamed table counts only if it is given in full, because its rows still exist.
+func (op *Operator) droppedTablesMatching(m *supervisor.Pipeline, pattern string) []string {
+	if slices.ContainsFunc(m.Moves(), func(move naming.Move) bool { return move.Former == pattern }) {
+		return []string{pattern}
+	}
+
+	awaiting := source.TablesOf(cluster.PipelineState(op.Peers, m.Name).Dropped)
 	return slicesx.Filter(awaiting, func(table string) bool { return table == pattern || route.PatternMatches(pattern, table) })
 }
 
@@ -43,7 +50,7 @@ func (op *Operator) forgetDroppedTables(ctx context.Context, m *supervisor.Pipel
 	return result, op.submitToSupervisor(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		covered := l.CapturedTables()
 		for i, c := range covered {
-			if named[c.Table] && c.AwaitsTruncate() {
+			if named[c.Table] && (c.AwaitsTruncate() || c.HasMoved()) {
 				covered[i] = c.WithDropState(state)
 			}
 		}

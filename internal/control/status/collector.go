@@ -260,6 +260,9 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 		if m.RefusedTopics != nil {
 			shown.Warnings = slices.Concat(shown.Warnings, m.RefusedTopics())
 		}
+		if s.AwaitsStandby {
+			shown.Warnings = append(slices.Clip(shown.Warnings), standbyWarning())
+		}
 		if i == 0 && c.NameNotes != nil {
 			shown.Notes = slices.Concat(shown.Notes, c.NameNotes())
 		}
@@ -281,6 +284,14 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 	status.UncheckedConsumers = c.consumers.unchecked.Load()
 	status.Pipelines = append(status.Pipelines, removedPipelineStatuses(c.Pipelines.RemovedFromConfig(state.Pipelines))...)
 	return status
+}
+
+func standbyWarning() kafkasync.Fault {
+	return kafkasync.Fault{
+		What: "published commits are not visible yet, probably because they wait for a synchronous standby",
+		Risk: "consumers have loaded the old rows, and backfills and the checkpoint wait",
+		Fix:  "bring the standby back, or stop waiting for it; kafkasync then publishes those commits again",
+	}
 }
 
 // warnOfMixedTopics adds a warning to the first of each set of pipelines whose messages consumers

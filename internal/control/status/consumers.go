@@ -315,7 +315,7 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 				for _, t := range found {
 					topics[t.Name] = true
 				}
-				for _, move := range movesOf(m) {
+				for _, move := range m.Moves() {
 					topics[move.OldTopic] = true
 				}
 			}

@@ -15,12 +15,12 @@ func TestStrandedConsumers_AreThoseThatRunAndReadOnlyOldTopic(t *testing.T) {
 		{Group: "retired", Topics: []api.ConsumerTopic{{Topic: "items"}}},
 		{Group: "other", Running: true, Topics: []api.ConsumerTopic{{Topic: "orders"}}},
 	}
-	if got := strandedConsumers(moves, consumers); len(got) > 0 {
+	if got := strandedConsumers("shop", moves, consumers); len(got) > 0 {
 		t.Errorf("got %+v, want no problem", got)
 	}
 
 	consumers = append(consumers, api.Consumer{Group: "indexer", Running: true, Topics: []api.ConsumerTopic{{Topic: "items"}}})
-	if got := strandedConsumers(moves, consumers); len(got) != 1 || !strings.HasSuffix(got[0].What, "still read items: indexer") {
+	if got := strandedConsumers("shop", moves, consumers); len(got) != 1 || !strings.HasSuffix(got[0].What, "still read items: indexer") {
 		t.Errorf("got %+v, want one problem that names only the indexer", got)
 	}
 }

@@ -114,3 +114,11 @@ func (ps Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error)
 	fix := typo.DidYouMean(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
 	return nil, api.Refuse(api.NotFound, "there is no pipeline "+name, "", fix)
 }
+
+// Moves returns the renames that have given the pipeline's tables other topics.
+func (m *Pipeline) Moves() []naming.Move {
+	if m.Names == nil {
+		return nil
+	}
+	return m.Names.Report().Moves
+}

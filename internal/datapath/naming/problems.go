@@ -177,7 +177,7 @@ func (k *Keeper) moves(renames source.Renames) (found []Move) {
 	for _, name := range slices.Sorted(maps.Keys(renames)) {
 		c := renames[name]
 		old, hadTopic := k.cfg.Router.TopicOf(name)
-		if c.DropState != source.DropSettled || isUndecided(c) || !hadTopic || !k.cfg.Router.HasConsumers(name) {
+		if !c.HasMoved() || isUndecided(c) || !hadTopic || !k.cfg.Router.HasConsumers(name) {
 			continue
 		}
 

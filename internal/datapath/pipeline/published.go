@@ -20,6 +20,8 @@ type runProgress struct {
 	before   time.Time       // every earlier commit is published
 	position source.Position // see Status.PublishedPosition
 
+	visibility *visibilityWatch // nil unless the run streams
+
 	logWaits int // how many calls of AwaitLogEnd are waiting
 
 	// The oldest commits whose touches are collected in memory, and are being stored in Raft.

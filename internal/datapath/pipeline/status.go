@@ -56,6 +56,8 @@ type Snapshot struct {
 	ReplicaLag time.Duration
 	// Silence is how long the open stream has heard nothing from the database, or 0.
 	Silence time.Duration
+	// AwaitsStandby means that published commits have been invisible for too long.
+	AwaitsStandby bool
 
 	Err error // why the last run ended or this run waits; may be nil
 
@@ -204,6 +206,7 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 
 	return Snapshot{
 		Silence:                silence,
+		AwaitsStandby:          s.run.visibility != nil && s.run.visibility.isOverdue(),
 		Name:                   s.name,
 		State:                  state,
 		Epoch:                  s.epoch,
@@ -282,6 +285,12 @@ func (s *Status) setStream(stream source.Stream, now time.Time) {
 	if stream != nil {
 		s.clock = stream
 	}
+}
+
+func (s *Status) setVisibilityWatch(w *visibilityWatch) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.run.visibility = w
 }
 
 // ClockOffset returns how far the database's clock was ahead of this node's when last measured.

@@ -33,6 +33,8 @@ func (p *Pipeline) streamChanges(
 	touched := &touchQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	skipped := p.newSkippedRows(lease)
 	visibility := newVisibilityWatch(p.cfg.NewVisibility(lease.Position), p.log)
+	p.status.setVisibilityWatch(visibility)
+	defer p.status.setVisibilityWatch(nil)
 
 	read := &reader{stream: stream, names: p.cfg.Names, status: p.status}
 	publish := &publisher{

@@ -120,6 +120,13 @@ func (w *visibilityWatch) isVisibleUpTo(batch int) bool {
 	return w.visible >= batch
 }
 
+// isOverdue reports whether the run will have to publish commits again.
+func (w *visibilityWatch) isOverdue() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.pending) > 0 && w.pending[0].isOverdue()
+}
+
 // awaitVisible returns once the commits of all batches so far are visible.
 func (w *visibilityWatch) awaitVisible(ctx context.Context) error {
 	last := w.lastBatch()

@@ -320,7 +320,10 @@ type Broker struct {
 }
 
 func (b Broker) Join(context.Context) (joined group.Client, missing []string, err error) {
-	return simMember{b.Group.Join(Partitions, func(string) error { return b.Alive() }), b.Alive}, nil, nil
+	var all int // the member cannot be assigned more
+	b.Kafka.Topics.InspectTopics(func(topics map[string]*grouptest.Topic) { all = Partitions * len(topics) })
+
+	return simMember{b.Group.Join(all, func(string) error { return b.Alive() }), b.Alive}, nil, nil
 }
 
 // OpenDeadLetters creates the topic with one partition.

@@ -21,6 +21,7 @@ var errNoTable = errors.New("the table does not exist")
 // catalog gives a sim.Database tables that come and go, and a past for its replica.
 type catalog struct {
 	db        *sim.Database
+	names     relations
 	invisible sync.Map // the tables with a commit that waits for the standby
 
 	mu      sync.Mutex
@@ -42,8 +43,10 @@ func newCatalog(db *sim.Database, s setup) *catalog {
 		db.WithTenants(schema)
 		db.Rows.WithTenants(schema)
 	}
+	db.Rows.WithTenants("old")
 
 	c := &catalog{db: db, history: map[string][]tableState{}}
+	c.names = relations{byName: map[string]relation{}, views: map[string]bool{}}
 	for _, table := range tableNames[:firstTables] {
 		c.commit(table, c.inserts(table, firstRows), true)
 	}
@@ -74,13 +77,8 @@ func (c *catalog) existing() []string {
 	return slices.DeleteFunc(slices.Clone(tableNames), func(table string) bool { return !c.exists(table) })
 }
 
-// captured returns the tables that exist, including the one without messages.
-func (c *catalog) captured() []string {
-	if c.exists(linesTable) {
-		return append(c.existing(), linesTable)
-	}
-	return c.existing()
-}
+// isVacant reports whether a table is in the middle of a swap.
+func (c *catalog) isVacant(table string) bool { return c.names.nameOf(table) == oldCopyName(table) }
 
 func (c *catalog) wasDropped(table string) bool {
 	c.mu.Lock()
@@ -90,6 +88,12 @@ func (c *catalog) wasDropped(table string) bool {
 }
 
 func (c *catalog) setRows(table string, now rows) {
+	if now == nil {
+		c.names.drop(table)
+	} else {
+		c.names.add(table, table)
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.history[table] = append(c.history[table], tableState{time.Now(), now})
@@ -98,7 +102,7 @@ func (c *catalog) setRows(table string, now rows) {
 // load is a consumer's query.
 func (c *catalog) load(table string, ids []int64, lag time.Duration) (rows, error) {
 	all := c.rowsAgo(table, lag)
-	if all == nil {
+	if all == nil || c.isVacant(table) {
 		return nil, errNoTable
 	}
 
@@ -185,6 +189,26 @@ func (c *catalog) alter(table string, tx sourcetest.Tx, ddl sourcetest.DDL) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.gaps = append(c.gaps, source.Gap{Table: table, To: c.db.EndPosition(), Kind: ddl.Gap, Cause: "DDL"})
+}
+
+func (c *catalog) rename(table, to string, leavesView bool) {
+	c.names.rename(table, to, leavesView)
+	c.db.Rename(table, to)
+	c.db.Commit(nil)
+}
+
+// replace ends a swap. The copy differs from the table by a transaction.
+func (c *catalog) replace(table string, difference sourcetest.Tx) {
+	old := sourcetest.Tx{step(sourcetest.Truncate, oldCopyStorage, 0, "")}
+	for id, name := range c.rowsOf(table) {
+		old = append(old, step(sourcetest.Insert, oldCopyStorage, id, name))
+	}
+	c.db.Rows.Commit(old)
+
+	c.names.replace(table)
+	c.db.Rename(table, table)
+	c.commit(table, difference, false)
+	c.db.Commit(nil)
 }
 
 func (c *catalog) unstoredGaps() []source.Gap {

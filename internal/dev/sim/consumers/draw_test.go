@@ -110,13 +110,16 @@ func (d dice) drawKinds(p plan) (kinds []eventKind) {
 // meets lists for some kinds the events that they interfere with. Mostly, a seed enables one of
 // those too.
 var meets = map[eventKind][]eventKind{
-	compact:     {rebuild, detach},
-	retention:   {drop, create},
-	drop:        {pause},
-	killLeader:  {resend, rebuild},
-	failRestore: {rebuild, resend},
-	lateCommit:  {resend, killLeader},
-	touch:       {resend},
+	rename:       {pause, killLeader, drop, truncate},
+	swap:         {resend, killLeader},
+	refuseTopics: {create, rename},
+	compact:      {rebuild, detach},
+	retention:    {drop, create},
+	drop:         {pause},
+	killLeader:   {resend, rebuild},
+	failRestore:  {rebuild, resend},
+	lateCommit:   {resend, killLeader},
+	touch:        {resend},
 }
 
 // allows reports whether the manual promises anything to the plan's readers after these events.
@@ -125,8 +128,8 @@ func (p plan) allows(kinds []eventKind) bool {
 	hasLoss := slices.ContainsFunc(kinds, func(kind eventKind) bool { return describe(kind).losesMessages })
 
 	switch {
-	case p.hasReader(uncommitted): // nothing shows that it has lost messages, or is blocked
-		return !hasLoss && !has(drop)
+	case p.hasReader(uncommitted): // nothing shows that it has lost messages, is blocked or stranded
+		return !hasLoss && !has(drop) && !has(rename)
 	case !has(drop):
 		return true
 	case p.hasReader(assigning) && !p.sharedTopic: // in a topic without tables, only members count

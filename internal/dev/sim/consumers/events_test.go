@@ -21,6 +21,8 @@ const (
 	truncate      eventKind = "truncate"
 	create        eventKind = "create"
 	drop          eventKind = "drop"
+	rename        eventKind = "rename"
+	swap          eventKind = "swap"
 	detach        eventKind = "detach"
 	migrate       eventKind = "migrate"
 	loseWAL       eventKind = "lose WAL"
@@ -37,6 +39,7 @@ const (
 	expireOffsets eventKind = "expire offsets"
 	compact       eventKind = "compact"
 	deleteTopic   eventKind = "delete topic"
+	refuseTopics  eventKind = "refuse topics"
 	killLeader    eventKind = "kill leader"
 )
 
@@ -75,6 +78,8 @@ func eventKinds() []kindOfEvent {
 		{kind: truncate, percent: 10, fits: uncompacted, strike: (*world).truncate},
 		{kind: create, percent: 15, fits: always, strike: (*world).create, resends: 1},
 		{kind: drop, percent: 25, fits: uncompacted, strike: (*world).drop},
+		{kind: rename, percent: 25, fits: always, strike: (*world).rename, resends: 3},
+		{kind: swap, percent: 15, fits: always, strike: (*world).swap, resends: 2},
 		{kind: detach, percent: 25, fits: always, strike: (*world).detach, resends: 1},
 		{kind: migrate, percent: 15, fits: always, strike: (*world).migrate, resends: 1},
 		{kind: loseWAL, percent: 10, fits: always, strike: (*world).loseWAL, resends: 1},
@@ -94,6 +99,7 @@ func eventKinds() []kindOfEvent {
 		{kind: compact, stage: cleanup, percent: 70, fits: compacted, strike: (*world).compact, losesMessages: true},
 		{kind: expireOffsets, stage: departure, percent: 15, fits: always, strike: (*world).expireOffsets, resends: 1, losesMessages: true},
 		{kind: deleteTopic, percent: 10, fits: always, strike: (*world).deleteTopic, resends: 2, losesMessages: true},
+		{kind: refuseTopics, percent: 15, fits: always, strike: (*world).refuseTopics, resends: 1},
 
 		{kind: killLeader, percent: 25, fits: always, strike: (*world).killLeader, resends: 1},
 		{kind: copyConfig, percent: 5, fits: always, strike: (*world).copyConfig},
@@ -114,7 +120,7 @@ func (w *world) strike(e event) {
 // tableOf returns the event's table, and whether the application can change that now.
 func (w *world) tableOf(e event) (table string, inUse bool) {
 	table = tableNames[e.table]
-	return table, w.catalog.exists(table) && w.emptied[table].IsZero() && !w.catalog.isLocked(table)
+	return table, w.catalog.exists(table) && w.emptied[table].IsZero() && !w.catalog.isLocked(table) && !w.catalog.isVacant(table)
 }
 
 func (w *world) idsOf(table string) []int64 { return slices.Sorted(maps.Keys(w.catalog.rowsOf(table))) }
@@ -192,13 +198,14 @@ func (w *world) create(event) bool {
 func (w *world) drop(e event) bool {
 	table, inUse := w.tableOf(e)
 	isNamed := w.plan.namedTables && e.table < firstTables || w.plan.touch != "" && table == touchedTable
-	if !inUse || isNamed || len(w.catalog.existing()) < firstTables {
+	if !inUse || isNamed || w.operator.newRules[table] != "" || len(w.catalog.existing()) < firstTables {
 		return false
 	}
 
+	name := w.catalog.names.nameOf(table)
 	w.catalog.setRows(table, nil)
 	if e.choice%16 > 0 {
-		w.after(2*catalogPollEvery+e.lasts/4, func() { w.command("tables/forget", approvalOf(table)) })
+		w.after(2*catalogPollEvery+e.lasts/4, func() { w.command("tables/forget", approvalOf(name)) })
 	}
 	return true
 }
@@ -299,7 +306,7 @@ func (w *world) failRestore(e event) bool {
 
 	// The guard knows the size of a new table only after its first backfill.
 	failed := sourcetest.Tx{step(sourcetest.Truncate, table, 0, "")}
-	if e.choice%2 == 1 && e.table < firstTables && len(restore) > firstRows/2 {
+	if e.choice%2 == 1 && e.table < firstTables && w.renames[table].to == "" && len(restore) > firstRows/2 {
 		failed, restore = append(failed, restore[0]), restore[1:]
 	}
 
@@ -319,7 +326,8 @@ func (w *world) failRestore(e event) bool {
 // restore.
 func (w *world) resend(e event) bool {
 	table, inUse := w.tableOf(e)
-	return (inUse || w.catalog.isLocked(table)) && w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: table})
+	start := api.StartBackfill{Pipeline: pipelineName, Table: w.catalog.names.nameOf(table)}
+	return (inUse || w.catalog.isLocked(table)) && w.command("backfills", start)
 }
 
 func (w *world) rebuild(e event) bool {
@@ -369,7 +377,7 @@ const sparedAge = time.Minute
 // It spares a topic that a frozen reader has never read. Nothing shows that such a group wants the
 // topic, so the manual has it rebuilt by hand.
 func (w *world) retention(event) bool {
-	for _, topic := range w.plan.topics() {
+	for _, topic := range w.plan.allTopics() {
 		if slices.ContainsFunc(w.readers, func(r *reader) bool { return r.kind != library && !r.hasRead(topic) }) {
 			continue
 		}
@@ -384,7 +392,7 @@ func (w *world) retention(event) bool {
 // compact spares what a frozen reader has yet to read. That reader skips tombstones, so it would
 // miss each delete whose message is compacted.
 func (w *world) compact(event) bool {
-	for _, topic := range w.plan.topics() {
+	for _, topic := range w.plan.allTopics() {
 		for p := range int32(sim.Partitions) {
 			before := w.offsetAtAge(topic, p, sparedAge)
 			for _, r := range slicesx.Filter(w.readers, func(r *reader) bool { return r.kind != library }) {
@@ -399,7 +407,7 @@ func (w *world) compact(event) bool {
 func (w *world) deleteTopic(e event) bool {
 	table, inUse := w.tableOf(e)
 	if inUse {
-		w.createTopic(w.plan.topicOf(table))
+		w.createTopic(w.topicOf(table))
 	}
 	return inUse
 }

@@ -173,3 +173,9 @@ func TestRebuild_DoesNotCountIfItsSweepWasCompactedBeforeReturn(t *testing.T) {
 		event{kind: rebuild, at: 15700 * time.Millisecond, table: 2, choice: 78},
 		event{kind: compact, at: 95300 * time.Millisecond, table: 2, choice: 479})
 }
+
+func TestStatus_IsNotWellWhileStandbyHoldsUpRepair(t *testing.T) {
+	mustPass(t, setup{delayed: true}, replicaSync,
+		event{kind: detach},
+		event{kind: lateCommit, at: 6 * second, lasts: 4 * minute})
+}

@@ -3,6 +3,7 @@ package consumers
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strconv"
 	"time"
 
@@ -20,14 +21,13 @@ func (r *reader) runFrozen(ctx context.Context, broker sim.Broker) error {
 	member, _, _ := broker.Join(ctx) // it never fails
 	defer member.Close()
 
-	topics := r.world.plan.topics()
 	var err error
 	if r.kind == frozen {
-		err = member.Subscribe(topics)
+		err = member.Subscribe(r.topics)
 	}
 
 	for err == nil && ctx.Err() == nil {
-		for _, topic := range topics {
+		for _, topic := range r.topics {
 			for _, p := range r.world.Kafka.Lag(r.name, topic) {
 				if from := max(p.Done, p.Begin, r.offsets[rdkafka.KeyOf(topic, p.Partition)]); from < p.End {
 					r.readPartition(broker.Group, topic, p.Partition, from)
@@ -79,7 +79,11 @@ func (r *reader) followRules(record *grouptest.Record) error {
 		version++
 	}
 
-	table := headers["table"]
+	if !slices.Contains(r.names, headers["table"]) {
+		return errNoTable
+	}
+
+	table := firstNameOf(headers["table"])
 	if headers["op"] == "t" { // rule 4
 		r.truncate(table, version)
 		return nil

@@ -51,9 +51,9 @@ type judges struct {
 const settleWithin = 4 * time.Hour
 
 // statedTime covers the polls of the topics and the groups, and a delay message. A reader that
-// retries a poisoned row, or one of a dropped table, becomes a problem only later.
+// retries a poisoned row, or one of a dropped or renamed table, becomes a problem only later.
 func (w *world) statedTime() time.Duration {
-	if w.struck[poison]+w.struck[drop] > 0 {
+	if w.struck[poison]+w.struck[drop]+w.struck[rename] > 0 {
 		return (diagnosis.MaxIdle+30)*time.Second + w.plan.delay()
 	}
 	return 90*time.Second + w.plan.delay()
@@ -115,7 +115,7 @@ func (w *world) judgeRows() {
 func (w *world) judgeLastRecords(table string, want rows) {
 	got := rows{}
 	for p := range int32(sim.Partitions) {
-		for _, record := range w.Kafka.Topics.PartitionRecords(w.plan.topicOf(table), p) {
+		for _, record := range w.Kafka.Topics.PartitionRecords(w.topicOf(table), p) {
 			id, _ := strconv.ParseInt(string(record.Key), 10, 64)
 			var payload struct{ Name string }
 			if json.Unmarshal(record.Value, &payload) != nil { // a tombstone
@@ -133,8 +133,8 @@ func (w *world) judgeLastRecords(table string, want rows) {
 	want = maps.Clone(want)
 	maps.DeleteFunc(want, func(id int64, _ string) bool { return got[id] == "" && w.plan.loadsByHand() })
 
-	hasLostWAL := w.struck[loseWAL]+w.struck[failRestore] > 0
-	maps.DeleteFunc(got, func(id int64, _ string) bool { return want[id] == "" && (hasLostWAL || w.unlogged[rowKey{table, id}]) })
+	hasGap := w.struck[loseWAL]+w.struck[failRestore]+w.struck[refuseTopics] > 0 || w.renames[table].to != ""
+	maps.DeleteFunc(got, func(id int64, _ string) bool { return want[id] == "" && (hasGap || w.unlogged[rowKey{table, id}]) })
 	if err := difference(got, want); err != nil {
 		w.fail(truthful, "the last records of %s: %v", table, err)
 	}
@@ -154,7 +154,7 @@ func (w *world) judgeRemoval(r *reader, table string, id int64) {
 // judgeFailedRestore looks for a sweep since a table was emptied.
 func (w *world) judgeFailedRestore(table string) {
 	for _, m := range w.Kafka.Records() {
-		if m.Table == table && m.Sweep != 0 && m.Committed.After(w.emptied[table]) {
+		if firstNameOf(m.Table) == table && m.Sweep != 0 && m.Committed.After(w.emptied[table]) {
 			w.fail(harmless, "got a sweep of %s for %q, whose restore has failed", table, m.For)
 		}
 	}
@@ -231,6 +231,7 @@ func (w *world) judgeCost(status *api.Status) {
 	const perLoss = 20
 	losses, kills := w.struck[loseWAL]+w.struck[failRestore], w.struck[killLeader]
 	runs := 2 + 2*(kills+w.struck[deleteTopic]+w.struck[drop]) + w.struck[lateCommit] + perLoss*(losses+min(losses, 1)*kills)
+	runs += 3*w.struck[rename] + 2*w.struck[swap] + perLoss*w.struck[refuseTopics]
 	if got := int(status.Pipelines[0].Epoch); got > runs {
 		w.fail(cheap, "got %d runs of the pipeline, want at most %d", got, runs)
 	}

@@ -20,6 +20,7 @@ const pipelineName = "shop"
 type operator struct {
 	seen     map[string]time.Time // when each problem was first shown, or last acted on
 	rebuilds int
+	newRules map[string]string // by table: the new name that the config file gives its topic
 }
 
 // patience is how long the operator leaves a problem alone.
@@ -39,7 +40,7 @@ func (w *world) command(path string, c api.Command) bool {
 // rebuildReader is 'kafkasync consumer rebuild'.
 func (w *world) rebuildReader(r *reader) bool {
 	w.operator.rebuilds++
-	return w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: "*.items", For: r.name})
+	return w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: "*.*", For: r.name})
 }
 
 func approvalOf(table string) api.ForgetTable {
@@ -86,6 +87,7 @@ func (w *world) followFix(status *api.Status, c *api.Condition) {
 	case condition.Idle:
 		w.skipMessageOfDroppedTable(status, w.readerNamed(c.Names[0]))
 	case condition.DeadLetters:
+		w.acceptNewNames(w.readerNamed(c.Names[0]))
 		w.redrive(w.readerNamed(c.Names[0]))
 	case condition.Fails:
 		// With backfill: off, the manual leaves the recovery from lost WAL to the operator.
@@ -93,12 +95,14 @@ func (w *world) followFix(status *api.Status, c *api.Condition) {
 			w.command("pipelines/"+pipelineName+"/recover", api.Recover{Pipeline: pipelineName, NewSlot: true, AcceptGap: true})
 		}
 	case condition.LostDelays:
-		if len(w.emptied) == 0 && w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: "*.items"}) {
+		if len(w.emptied) == 0 && w.command("backfills", api.StartBackfill{Pipeline: pipelineName, Table: "*.*"}) {
 			w.operator.rebuilds++
 			w.command("acknowledge", api.Acknowledge{})
 		}
 	default:
-		w.approveDeletes(c)
+		if !w.followRenames(c) {
+			w.approveDeletes(c)
+		}
 	}
 }
 
@@ -119,8 +123,12 @@ func (w *world) skipMessageOfDroppedTable(status *api.Status, r *reader) {
 		return
 	}
 
+	if !slices.Contains(r.names, at.Table) && w.acceptNewNames(r) {
+		return
+	}
+
 	w.judgeBlockedReader(r, at)
-	if r.kind == library || !w.catalog.wasDropped(at.Table) {
+	if r.kind == library || !w.catalog.wasDropped(firstNameOf(at.Table)) {
 		return // a Sync must reach the truncate by itself
 	}
 	w.note("%s skips %+v", r.name, *at)
@@ -138,21 +146,38 @@ func (w *world) approveDeletes(c *api.Condition) {
 	isPrinted := func(command api.Command) bool { return strings.Contains(c.Fix, command.CommandLine()) }
 
 	for _, table := range append(slices.Clone(tableNames), linesTable) {
-		if approval := approvalOf(table); isPrinted(approval) {
-			w.command("tables/forget", approval)
-		}
+		for _, name := range namesOf(table) {
+			if isPrinted(approvalOf(name)) {
+				w.forget(name)
+			}
 
-		approval := api.StartBackfill{Pipeline: pipelineName, Table: table}
-		if isPrinted(approval) && w.emptied[table].IsZero() {
-			w.operator.rebuilds++
-			w.command("backfills", approval)
+			approval := api.StartBackfill{Pipeline: pipelineName, Table: name}
+			if isPrinted(approval) && w.emptied[table].IsZero() {
+				w.operator.rebuilds++
+				w.command("backfills", approval)
+			}
 		}
 	}
 
 	// For several tables, the status prints a dry run.
 	all := approvalOf("*.*")
 	if dryRun := (api.ForgetTable{Pipeline: all.Pipeline, Table: all.Table, Truncate: true, DryRun: true}); isPrinted(dryRun) {
-		w.command("tables/forget", all)
+		for _, table := range tableNames {
+			for _, name := range namesOf(table) {
+				w.forget(name)
+			}
+		}
+	}
+}
+
+// forget approves the truncate of a name, unless its table was only renamed.
+func (w *world) forget(name string) {
+	table := firstNameOf(name)
+	command := approvalOf(name)
+	command.Truncate = !w.catalog.exists(table)
+
+	if w.command("tables/forget", command) && !command.Truncate && w.renames[table].to != "" {
+		w.keepTopic(table)
 	}
 }
 

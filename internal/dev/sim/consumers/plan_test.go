@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // plan is all that a seed decides. Any subset of its events is a valid plan too.
@@ -114,9 +115,19 @@ func (s setup) topics() (topics []string) {
 	return slices.Compact(topics)
 }
 
-// pipelineKeys returns the setup's part of the config file.
-func (s setup) pipelineKeys() string {
-	keys := fmt.Sprintf("topic: %q, delay: %s, tombstones: %t", s.topicOf("{schema}."), s.delay(), s.compacted)
+// allTopics also has those that only renamed tables get.
+func (s setup) allTopics() []string {
+	topics := s.topics()
+	for _, table := range tableNames {
+		topics = slicesx.AppendNew(topics, s.topicOf(movedName(table)))
+	}
+	return topics
+}
+
+// pipelineKeys returns the setup's part of the config file. newRules holds the new names of the
+// tables that keep their topics by a rule.
+func (s setup) pipelineKeys(newRules map[string]string) string {
+	keys := fmt.Sprintf("delay: %s, tombstones: %t", s.delay(), s.compacted)
 	if s.payload {
 		keys += ", payload: [id, name]"
 	}
@@ -125,15 +136,16 @@ func (s setup) pipelineKeys() string {
 	}
 
 	var rules []string
-	if s.namedTables {
-		for _, table := range tableNames[:firstTables] {
-			rules = append(rules, fmt.Sprintf("{match: %s, %s}", table, keys))
+	for i, table := range tableNames {
+		if newRules[table] != "" || s.namedTables && i < firstTables {
+			rules = append(rules, fmt.Sprintf("{match: %s, topic: %s, %s}", cmp.Or(newRules[table], table), s.topicOf(table), keys))
 		}
 	}
-	rules = append(rules, fmt.Sprintf(`{match: "*.items", %s}`, keys))
+	rules = append(rules, fmt.Sprintf(`{match: "*.items", topic: %q, %s}`, s.topicOf("{schema}."), keys))
 
 	if s.touch != "" {
-		rules = append(rules, fmt.Sprintf("{match: %s, publish: false, touches: [{%s: %s}]}", linesTable, touchedTable, s.touch))
+		touched := cmp.Or(newRules[touchedTable], touchedTable)
+		rules = append(rules, fmt.Sprintf("{match: %s, publish: false, touches: [{%s: %s}]}", linesTable, touched, s.touch))
 	}
 
 	return fmt.Sprintf("tables: [%s]\n    backfill: %q", strings.Join(rules, ", "), cmp.Or(s.backfill, backfill.All))

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/grouptest"
 	"github.com/kafkasync/kafkasync/internal/kafka/scan"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -69,7 +70,7 @@ func (w *world) poison(e event) bool {
 
 	for i := range 1 + e.choice%2*(busyUpdates-1) {
 		w.after(time.Duration(i)*time.Second, func() {
-			if w.catalog.rowsOf(table)[id] != "" && !w.catalog.isLocked(table) {
+			if w.catalog.rowsOf(table)[id] != "" && !w.catalog.isLocked(table) && !w.catalog.isVacant(table) {
 				w.catalog.commit(table, sourcetest.Tx{step(sourcetest.Update, table, id, fmt.Sprint("poison ", w.catalog.changes))}, true)
 			}
 		})
@@ -82,7 +83,10 @@ func (r *reader) letterTopic() string { return r.name + "-dead" }
 // judgeLetters allows a poisoned row, and the sweep that fails on it, a first letter and one for
 // each minute. Each start of the reader and each redrive can add one.
 func (w *world) judgeLetters(r *reader) {
-	bound := 0
+	// Until a reader accepts a table's new name, all messages of that name fail.
+	isNewName := func(m kafkasync.Message) bool { return m.Table != firstNameOf(m.Table) }
+	bound := r.starts * len(slicesx.Filter(w.Kafka.Records(), isNewName))
+
 	for _, one := range r.poisons.list() {
 		minutes := int(one.to.Sub(one.from) / time.Minute)
 		bound += 2 * (2 + minutes + 2*(r.starts-1) + r.redrives)
@@ -140,10 +144,10 @@ func (w *world) redriveLetter(r *reader, letter *group.Record) error {
 	if err := new(group.Decoder).DecodeHeaders(&m, letter.Headers, func(string, []byte) {}); err != nil {
 		return err
 	}
-	m.Topic = w.plan.topicOf(m.Table)
+	m.Topic = w.topicOfName(m.Table)
 	w.note("redriving the row %s of %s for %s", m.Key, m.Table, r.name)
 
-	if w.catalog.wasDropped(m.Table) {
+	if w.catalog.wasDropped(firstNameOf(m.Table)) {
 		headers, _ := m.AppendHeaders(nil, nil)
 		closing := deadletter.Resolution(r.name, m.Topic, broker.Record{Key: m.Key, Value: m.Value, Headers: headers})
 		w.Kafka.Topics.Append(r.letterTopic(), 0, grouptest.Record{Key: closing.Key, Value: closing.Value, Headers: closing.Headers})

@@ -23,6 +23,10 @@ type reader struct {
 	world   *world
 	poisons poisons
 
+	// A deployment changes these, while the reader does not run.
+	names  []string // of the tables that it accepts
+	topics []string
+
 	offsets    map[rdkafka.PartitionKey]int64 // of an uncommitted reader
 	readTopics sync.Map                       // those in which a frozen reader has ever committed
 
@@ -93,12 +97,12 @@ func (r *reader) load(table string, ids []int64) (rows, error) {
 
 func (r *reader) runLibrary(ctx context.Context, broker sim.Broker) error {
 	handlers := consumer.Tables{}
-	for _, table := range tableNames {
-		handlers[table] = r.syncOf(table)
+	for _, name := range r.names {
+		handlers[name] = r.syncOf(name)
 	}
 
 	log := slog.New(slog.NewTextHandler(&r.world.Log, nil)).With("on", r.name)
-	cfg := consumer.Config{Name: r.name, Topics: r.world.plan.topics(), Logger: log}
+	cfg := consumer.Config{Name: r.name, Topics: r.topics, Logger: log}
 	if r.deadLetters {
 		cfg.DeadLetters, cfg.Retries = r.letterTopic(), 2
 	}
@@ -110,9 +114,11 @@ func (r *reader) runLibrary(ctx context.Context, broker sim.Broker) error {
 	return c.Run(ctx, handlers)
 }
 
-func (r *reader) syncOf(table string) consumer.Handler {
+func (r *reader) syncOf(name string) consumer.Handler {
+	table := firstNameOf(name)
+
 	return consumer.Sync[int64, string]{
-		Table:   table,
+		Table:   name,
 		Isolate: r.isolates,
 		Load: func(_ context.Context, ids []int64) (rows, error) {
 			found, err := r.load(table, ids)

@@ -2,6 +2,7 @@ package consumers
 
 import (
 	"context"
+	"maps"
 	"regexp"
 	"slices"
 	"sync"
@@ -19,12 +20,17 @@ type catalogSource struct {
 	database.Source
 
 	catalog  *catalog
+	selector source.Selector
 	pageTime time.Duration // between a page's snapshot and its arrival
 }
 
 const catalogPollEvery = 5 * time.Second
 
-func (s catalogSource) Tables() []string { return s.catalog.captured() }
+func (s catalogSource) Tables() []string { return s.capturedAmong(s.catalog.names.snapshot()) }
+
+func (s catalogSource) capturedAmong(byName map[string]relation) []string {
+	return slicesx.Filter(slices.Sorted(maps.Keys(byName)), s.selector.Captures)
+}
 
 func (catalogSource) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
 	described := map[string]source.Description{}
@@ -39,26 +45,59 @@ func (catalogSource) Describe(_ context.Context, tables []string) (map[string]so
 }
 
 func (s catalogSource) NamesInUse(_ context.Context, names []string) ([]string, error) {
-	return slicesx.Filter(names, s.catalog.exists), nil
+	byName := s.catalog.names.snapshot()
+	return slicesx.Filter(names, func(name string) bool { return byName[name].id != "" || s.catalog.names.isView(name) }), nil
+}
+
+func (s catalogSource) ViewsAmong(_ context.Context, names []string) ([]string, error) {
+	return slicesx.Filter(names, s.catalog.names.isView), nil
 }
 
 func (s catalogSource) PrepareFirstStart(ctx context.Context, state source.PipelineState) (source.Position, error) {
-	return s.Source.PrepareFirstStart(ctx, existingTables{state, s.catalog})
+	return s.Source.PrepareFirstStart(ctx, firstList{state, s})
 }
 
-// existingTables hides the tables of the sim.Database that the catalog lacks.
-type existingTables struct {
+func (s catalogSource) RecoverFromLogLoss(ctx context.Context, from, to source.Position, state source.PipelineState) (source.Position, error) {
+	if err := s.loseRenames(ctx, state); err != nil {
+		return "", err
+	}
+	return s.Source.RecoverFromLogLoss(ctx, from, to, state)
+}
+
+// loseRenames takes the tables that were renamed since the last poll for vanished, as Postgres does
+// with a new slot.
+func (s catalogSource) loseRenames(ctx context.Context, state source.PipelineState) error {
+	names := namesByID(s.catalog.names.snapshot())
+
+	covered := slicesx.Map(state.CapturedTables(), func(c source.Coverage) source.Coverage {
+		if now := names[c.ID]; c.IsDropped() || now == "" || now == c.Table {
+			return c
+		}
+		return s.dropped(c, source.DropUnproven)
+	})
+	return state.SaveCapturedTables(ctx, covered, nil)
+}
+
+func (s catalogSource) dropped(c source.Coverage, state source.DropState) source.Coverage {
+	c = c.WithTableDropped(time.Now(), s.catalog.db.EndPosition())
+	return c.WithDrop(source.Drop{At: time.Now(), State: state, PrimaryKey: []string{"id"}})
+}
+
+// firstList replaces the list of the sim.Database, whose tables never change.
+type firstList struct {
 	source.PipelineState
 
-	catalog *catalog
+	of catalogSource
 }
 
-func (e existingTables) SaveCapturedTables(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	covered = slicesx.Filter(covered, func(c source.Coverage) bool { return e.catalog.exists(c.Table) })
+func (f firstList) SaveCapturedTables(ctx context.Context, _ []source.Coverage, gaps []source.Gap) error {
+	if len(f.CapturedTables()) > 0 {
+		return f.of.loseRenames(ctx, f.PipelineState)
+	}
 
-	// As on Postgres, a new slot forgets no table that is gone.
-	gone := slicesx.WithoutFunc(e.CapturedTables(), func(c source.Coverage) bool { return e.catalog.exists(c.Table) })
-	return e.PipelineState.SaveCapturedTables(ctx, append(covered, gone...), gaps)
+	byName := f.of.catalog.names.snapshot()
+	covered := slicesx.Map(f.of.capturedAmong(byName), func(name string) source.Coverage { return source.Coverage{Table: name, ID: byName[name].id} })
+	return f.PipelineState.SaveCapturedTables(ctx, covered, gaps)
 }
 
 func (s catalogSource) Open(ctx context.Context, from source.Position, state source.PipelineState) (source.Stream, error) {
@@ -68,7 +107,7 @@ func (s catalogSource) Open(ctx context.Context, from source.Position, state sou
 	}
 
 	ctx, cancel := context.WithCancel(ctx)
-	polled := &polledStream{Stream: stream, cancel: cancel}
+	polled := &polledStream{Stream: stream, selector: s.selector, cancel: cancel}
 	polled.polling.Go(func() {
 		for running := true; running; running = wait.For(ctx, catalogPollEvery) {
 			s.pollCatalog(ctx, state)
@@ -80,31 +119,59 @@ func (s catalogSource) Open(ctx context.Context, from source.Position, state sou
 // pollCatalog stores what DDL has done. After a failure, the next poll finds the same.
 func (s catalogSource) pollCatalog(ctx context.Context, state source.PipelineState) {
 	stored := state.CapturedTables()
-	end := s.catalog.db.EndPosition()
-	gaps := s.catalog.unstoredGaps()
+	byName := s.catalog.names.snapshot()
+	altered := s.catalog.unstoredGaps()
 
-	covered := slicesx.Map(stored, func(c source.Coverage) source.Coverage {
-		if c.IsDropped() || s.catalog.exists(c.Table) {
-			return c
+	names := namesByID(byName)
+	covered := slicesx.Filter(stored, func(c source.Coverage) bool { return s.selector.Captures(c.Table) })
+	covered = slicesx.Map(covered, func(c source.Coverage) source.Coverage { return s.follow(c, names[c.ID]) })
+
+	var gaps []source.Gap
+	for _, g := range altered {
+		if g.Table = s.catalog.names.nameOf(g.Table); s.selector.Captures(g.Table) {
+			gaps = append(gaps, g)
 		}
-		return c.WithTableDropped(time.Now(), end).WithDrop(source.Drop{At: time.Now(), State: source.DropDue, PrimaryKey: []string{"id"}})
-	})
-	for _, table := range slicesx.Without(s.catalog.captured(), source.TablesOf(stored)...) {
-		covered = append(covered, source.Coverage{Table: table, ID: table, Since: end})
-		gaps = append(gaps, source.Gap{Table: table, To: end, Kind: sourcetest.AddTable().Gap, Cause: "the table is new"})
+	}
+
+	end := s.catalog.db.EndPosition()
+	for _, name := range s.capturedAmong(byName) {
+		if !slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == name && !c.IsDropped() }) {
+			covered = slices.DeleteFunc(covered, func(c source.Coverage) bool { return c.Table == name })
+			covered = append(covered, source.Coverage{Table: name, ID: byName[name].id, Since: end})
+			gaps = append(gaps, source.Gap{Table: name, To: end, Kind: sourcetest.AddTable().Gap, Cause: "the table is new"})
+		}
 	}
 
 	isNews := len(gaps) > 0 || !slices.Equal(covered, stored)
-	if isNews && state.SaveCapturedTables(ctx, covered, gaps) == nil {
-		s.catalog.markStored(gaps)
+	if !isNews || state.SaveCapturedTables(ctx, covered, gaps) == nil {
+		s.catalog.markStored(altered)
+	}
+}
+
+// follow returns an entry after a poll. now is the name of its relation, or "".
+func (s catalogSource) follow(c source.Coverage, now string) source.Coverage {
+	switch {
+	case c.IsDropped() || now == c.Table:
+		return c
+	case now == "":
+		return s.dropped(c, source.DropDue)
+	default:
+		return source.Coverage{Table: c.Table, RenamedTo: now}.WithTableDropped(time.Now(), s.catalog.db.EndPosition())
 	}
 }
 
 type polledStream struct {
 	source.Stream
 
-	cancel  context.CancelFunc
-	polling sync.WaitGroup
+	selector source.Selector
+	cancel   context.CancelFunc
+	polling  sync.WaitGroup
+}
+
+func (s *polledStream) Next(ctx context.Context, b *source.Batch) error {
+	err := s.Stream.Next(ctx, b)
+	b.Changes = slices.DeleteFunc(b.Changes, func(c source.Change) bool { return !s.selector.Captures(c.Table.Name) })
+	return err
 }
 
 func (s *polledStream) Close() error {
@@ -135,7 +202,8 @@ func (r catalogReader) AwaitOpenTransactions(ctx context.Context) error {
 var digits = regexp.MustCompile(`\d+`)
 
 func (r catalogReader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
-	if !r.of.catalog.exists(page.Table) {
+	name := page.Table
+	if page.Table = r.of.catalog.names.snapshot()[name].storage; page.Table == "" {
 		return source.Progress{}, errNoTable
 	}
 
@@ -144,6 +212,7 @@ func (r catalogReader) Next(ctx context.Context, page source.Page, b *source.Bat
 	page.Where = ""
 
 	progress, err := r.Reader.Next(ctx, page, b)
+	label(b, name)
 	if ids != nil {
 		b.Changes = slices.DeleteFunc(b.Changes, func(c source.Change) bool { return !slices.Contains(ids, string(c.New[0].Bytes)) })
 	}
@@ -152,4 +221,27 @@ func (r catalogReader) Next(ctx context.Context, page source.Page, b *source.Bat
 		return progress, context.Cause(ctx)
 	}
 	return progress, err
+}
+
+func (r catalogReader) BuildRowWithZeroKey(ctx context.Context, name string, b *source.Batch) error {
+	storage := r.of.catalog.names.snapshot()[name].storage
+	if storage == "" {
+		return errNoTable
+	}
+
+	defer label(b, name)
+	return r.Reader.BuildRowWithZeroKey(ctx, storage, b)
+}
+
+// label gives the rows of a storage the name of its relation.
+func label(b *source.Batch, name string) {
+	if len(b.Changes) == 0 || b.Changes[0].Table.Name == name {
+		return
+	}
+
+	table := *b.Changes[0].Table
+	table.Name = name
+	for i := range b.Changes {
+		b.Changes[i].Table = &table
+	}
 }

@@ -36,6 +36,8 @@ type world struct {
 
 	emptied  map[string]time.Time // the tables whose restore has failed, and since when
 	unlogged map[rowKey]bool      // the rows that have gone without a message
+	renames  map[string]renamed   // by table
+	refused  []string             // the topics that Kafka denies now
 	verdict  atomic.Pointer[verdict]
 }
 
@@ -81,7 +83,7 @@ const lastingAfter = 40 * time.Second
 
 // newInstallation returns nodes that have not started, and their database.
 func newInstallation(t *testing.T, s setup) (*sim.Cluster, *catalog) {
-	cluster := sim.NewClusterOf(t, s.nodes(), s.pipelineKeys())
+	cluster := sim.NewClusterOf(t, s.nodes(), s.pipelineKeys(nil))
 	tables := newCatalog(cluster.DB, s)
 
 	var pageTime time.Duration
@@ -100,7 +102,7 @@ func newInstallation(t *testing.T, s setup) (*sim.Cluster, *catalog) {
 		open := parts.NewSource
 		parts.NewSource = func(c *config.Config, p config.Pipeline, sel source.Selector, heals bool, log *slog.Logger) (database.Source, error) {
 			db, err := open(c, p, sel, heals, log)
-			return catalogSource{db, tables, pageTime}, err
+			return catalogSource{db, tables, sel, pageTime}, err
 		}
 	}
 	return cluster, tables
@@ -109,11 +111,13 @@ func newInstallation(t *testing.T, s setup) (*sim.Cluster, *catalog) {
 func newWorld(t *testing.T, p plan) *world {
 	w := &world{plan: p, struck: map[eventKind]int{}, emptied: map[string]time.Time{}, unlogged: map[rowKey]bool{}}
 	w.Cluster, w.catalog = newInstallation(t, p.setup)
-	w.operator.seen = map[string]time.Time{}
+	w.renames = map[string]renamed{}
+	w.operator = operator{seen: map[string]time.Time{}, newRules: map[string]string{}}
 	w.judges.droppedAt = map[string]int{}
 
 	for i, spec := range p.readers {
 		r := &reader{readerSpec: spec, name: fmt.Sprint(spec.kind, i), world: w, offsets: map[rdkafka.PartitionKey]int64{}}
+		r.names, r.topics = slices.Clone(tableNames), p.topics()
 		r.kept = map[rowKey]stored{}
 		w.readers = append(w.readers, r)
 	}
@@ -122,7 +126,7 @@ func newWorld(t *testing.T, p plan) *world {
 
 // begin starts the servers, and schedules the plan.
 func (w *world) begin() {
-	for _, topic := range w.plan.topics() {
+	for _, topic := range w.plan.allTopics() {
 		w.createTopic(topic)
 	}
 	sim.Sleep(replicaLag)
