@@ -31,7 +31,12 @@ func createTablesOfSimulatedDDL(t *testing.T, db *migratedDB, session sqlSession
 			"CREATE TABLE young PARTITION OF partitioned FOR VALUES FROM (10) TO (20)"
 	}
 
-	for table, options := range map[string]string{"rewritten": "", "dropped": "", "uncaptured": "", "partitioned": partitioning} {
+	for _, table := range []string{"rewritten", "dropped", "uncaptured", "former", "swapped", "uncaptured_copy", "partitioned"} {
+		var options string
+		if table == "partitioned" {
+			options = partitioning
+		}
+
 		_, err := session(fmt.Sprintf("CREATE TABLE %s (id int PRIMARY KEY, price decimal(4, 1)) %s; "+
 			"INSERT INTO %[1]s VALUES (1, 0.5), (11, 0.5)", table, options))
 		must(t, err)
@@ -53,7 +58,10 @@ func testSimulatedDDL(t *testing.T, db *migratedDB) {
 	s.start(t).awaitState(t, "streaming")
 
 	want := map[string]source.GapKind{}
-	for _, ddl := range []sourcetest.DDL{sourcetest.AddTable(), sourcetest.RewriteColumn(), sourcetest.RemovePartition(), sourcetest.DropTable()} {
+	for _, ddl := range []sourcetest.DDL{
+		sourcetest.AddTable(), sourcetest.RenameTable(), sourcetest.SwapTable(),
+		sourcetest.RewriteColumn(), sourcetest.RemovePartition(), sourcetest.DropTable(),
+	} {
 		sql := ddl.MySQL
 		if db.flavour == "postgres" {
 			sql = ddl.Postgres

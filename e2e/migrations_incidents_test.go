@@ -107,6 +107,26 @@ func oversizedKey() migrationOutage {
 	}}
 }
 
+// refuseTopicOfNewTable adds a table whose topic differs from an existing one only by _ for a dot,
+// which Kafka does not allow.
+func refuseTopicOfNewTable(w *migrationFixture) (end func()) {
+	name := fmt.Sprint("refused", w.round)
+	table := w.db.schema + "." + name
+
+	colliding := w.consumerConfig.Topics[0] + "." + name
+	createTopic(w.t, w.brokers, colliding)
+
+	_, err := w.migrator(fmt.Sprintf("CREATE TABLE %s (id int PRIMARY KEY); INSERT INTO %[1]s VALUES (1)", name))
+	must(w.t, err)
+	w.awaitTable(table, func(pending string) bool { return strings.HasPrefix(pending, "the ") }) // a gap, or its backfill
+
+	return func() {
+		w.awaitInspection() // the other tables flow meanwhile
+		deleteTopic(w.t, w.brokers, colliding)
+		w.awaitTable(table, func(pending string) bool { return pending == "" })
+	}
+}
+
 // awaitTable waits until the work that is pending for a table satisfies a condition.
 func (f *migrationFixture) awaitTable(table string, isAwaited func(pending string) bool) {
 	eventually(f.t, settleLimit, func() string {

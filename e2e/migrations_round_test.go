@@ -70,6 +70,7 @@ var migrationOutages = []migrationOutage{
 		leader.signal(w.t, syscall.SIGSTOP)
 		return func() { leader.signal(w.t, syscall.SIGCONT) }
 	}},
+	{"a refused topic", refuseTopicOfNewTable},
 }
 
 // crashOf pauses the pipeline, and lets its Postgres server crash before the pipeline resumes. All

@@ -131,7 +131,7 @@ func (f *migrationFixture) pipeline(topic string) string {
 		lines = append(lines, "  cascades: follow")
 	}
 
-	lines = append(lines, "  tables:")
+	lines = append(lines, "  tables:", fmt.Sprintf("  - {match: %s.refused*, topic: '%s_{table}', delay: 0}", f.db.schema, topic))
 	for _, table := range f.allTables() {
 		if !wildcard || table.rule.yaml != "" {
 			lines = append(lines, rule(f.qualified(table), table.rule.yaml))
@@ -206,10 +206,12 @@ func (f *migrationFixture) settle() {
 // sometimesAwaitInspection lets kafkasync see tables in the middle of their migrations, which are
 // over too quickly otherwise. It asks the status, because the consumer cannot load such tables.
 func (f *migrationFixture) sometimesAwaitInspection() {
-	if f.random.IntN(2) == 0 {
-		return
+	if f.random.IntN(2) > 0 {
+		f.awaitInspection()
 	}
+}
 
+func (f *migrationFixture) awaitInspection() {
 	marker := f.markers[2]
 	began := time.Now().Truncate(time.Millisecond)
 	f.migrate(marker, f.mark(marker.tableModel))

@@ -6,7 +6,8 @@ import "github.com/kafkasync/kafkasync/source"
 // and an end-to-end test holds the real sources to it.
 type DDL struct {
 	// Table is the captured table that the migration affects. The statements assume the tables
-	// "rewritten", "dropped" and "uncaptured", and "partitioned" with a partition "old".
+	// "rewritten", "dropped", "uncaptured", "former", "swapped" and "uncaptured_copy", and
+	// "partitioned" with a partition "old".
 	Table           string
 	Postgres, MySQL string
 
@@ -18,6 +19,22 @@ type DDL struct {
 func AddTable() DDL {
 	const sql = "ALTER TABLE uncaptured RENAME TO added"
 	return DDL{Table: "added", Postgres: sql, MySQL: sql, Gap: source.GapMissed}
+}
+
+// RenameTable gives a table another name that has a rule. The old one awaits no truncate.
+func RenameTable() DDL {
+	const sql = "ALTER TABLE former RENAME TO renamed"
+	return DDL{Table: "renamed", Postgres: sql, MySQL: sql, Gap: source.GapMissed}
+}
+
+// SwapTable replaces a table by a copy that had no rule.
+func SwapTable() DDL {
+	return DDL{
+		Table:    "swapped",
+		Postgres: "BEGIN; ALTER TABLE swapped RENAME TO uncaptured_old; ALTER TABLE uncaptured_copy RENAME TO swapped; COMMIT",
+		MySQL:    "RENAME TABLE swapped TO uncaptured_old, uncaptured_copy TO swapped",
+		Gap:      source.GapMissed,
+	}
 }
 
 // RewriteColumn changes the values of a column in all rows.

@@ -179,3 +179,47 @@ func TestStatus_IsNotWellWhileStandbyHoldsUpRepair(t *testing.T) {
 		event{kind: detach},
 		event{kind: lateCommit, at: 6 * second, lasts: 4 * minute})
 }
+
+func TestLateCommit_ReachesConsumerAfterItsDelayMessage(t *testing.T) {
+	late := event{kind: lateCommit, lasts: 3 * minute}
+	mustPass(t, setup{delayed: true}, oneSync, late)
+	mustPass(t, setup{delayed: true}, oneSync, late, event{kind: killLeader, at: 2 * minute})
+}
+
+func TestRename_LeavesNoConsumerStale(t *testing.T) {
+	for _, choice := range []uint64{0, keepsTopic, losesRule, leavesView, leavesView | dropsView | losesRule} {
+		mustPass(t, setup{}, oneSync,
+			event{kind: rename, lasts: minute, choice: choice},
+			event{kind: write, at: second, choice: 1})
+	}
+}
+
+func TestRename_KeepsTouches(t *testing.T) {
+	mustPass(t, setup{touch: byCondition}, oneSync,
+		event{kind: rename, choice: losesRule},
+		event{kind: touch, at: minute, choice: 4})
+}
+
+func TestRename_OutOfAllRulesLetsOperatorRemoveRows(t *testing.T) {
+	mustPass(t, setup{sharedTopic: true}, oneSync,
+		event{kind: rename, choice: losesRule},
+		event{kind: drop, at: 20 * second})
+}
+
+func TestRename_AsksForNoRebuildOfOldTopic(t *testing.T) {
+	mustPass(t, setup{}, oneSync,
+		event{kind: expireOffsets, lasts: 4 * minute},
+		event{kind: rename, at: 30 * second, choice: losesRule})
+}
+
+func TestSwap_ResendsNewTableAfterNameWasVacant(t *testing.T) {
+	mustPass(t, setup{namedTables: true, compacted: true, payload: true}, oneSync,
+		event{kind: swap, lasts: 30 * second, choice: 1})
+}
+
+func TestRefusedTopic_DelaysNoOtherTable(t *testing.T) {
+	mustPass(t, setup{}, oneSync,
+		event{kind: refuseTopics, lasts: 2 * minute, choice: 1},
+		event{kind: create, at: 10 * second},
+		event{kind: write, at: 30 * second, table: firstTables})
+}
