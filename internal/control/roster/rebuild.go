@@ -62,6 +62,12 @@ func (t *topicEntry) advanceRebuild(s *sighting, topic string, with rebuilder, n
 		t.clearLoss()
 	}
 
+	// The topic's tables were renamed. The status reports a group that has offsets only there, and
+	// wherever the tables are published next, all their rows are sent.
+	if len(with.tablesOf(topic)) == 0 {
+		t.clearLoss()
+	}
+
 	switch {
 	case t.Rebuild == rebuildUnread:
 		if s.progress[topic].Read.After(t.RebuildSince) {

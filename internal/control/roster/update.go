@@ -19,7 +19,7 @@ type Poll struct {
 
 	Published map[string]bool // the topics that tables are published to, and the vacant ones
 	Gone      map[string]bool // those of dropped tables; others may still be published to them
-	// Vacant holds the topics whose tables are all dropped or renamed, and may still get a truncate.
+	// Vacant holds the topics that have no table left, but a dropped table's truncate, now or later.
 	Vacant map[string]bool
 }
 

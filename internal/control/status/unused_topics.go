@@ -136,9 +136,6 @@ func (c *Collector) vacantTopics(state raftstate.Status) map[string]bool {
 				vacant[topic.Name] = true
 			}
 		}
-		for _, move := range m.Moves() { // wherever the table is read again, all its rows are sent
-			vacant[move.OldTopic] = true
-		}
 	}
 	if len(vacant) == 0 {
 		return vacant

@@ -223,3 +223,9 @@ func TestRefusedTopic_DelaysNoOtherTable(t *testing.T) {
 		event{kind: create, at: 10 * second},
 		event{kind: write, at: 30 * second, table: firstTables})
 }
+
+func TestRename_KeepsLossOfGroupWithoutOffsets(t *testing.T) {
+	mustPass(t, setup{compacted: true}, oneFrozen,
+		event{kind: deleteTopic},
+		event{kind: rename, at: 20 * second, choice: losesRule})
+}

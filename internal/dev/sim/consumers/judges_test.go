@@ -162,7 +162,7 @@ func (w *world) judgeFailedRestore(table string) {
 
 // judgeRequestForRebuild allows the status to ask for a rebuild only in the cases of the manual.
 func (w *world) judgeRequestForRebuild(r *reader, loss *api.ExpiredConsumer) {
-	losses := 0
+	losses := w.struck[rename] // it ends a rebuild of the old name
 	for kind, count := range w.struck {
 		if describe(kind).losesMessages {
 			losses += count

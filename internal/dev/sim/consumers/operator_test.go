@@ -112,6 +112,14 @@ func (w *world) rebuildAfterLoss(status *api.Status, r *reader) {
 		return // starting it is the first step of the fix
 	}
 
+	// Without offsets, only its loss shows that a reader wants the old topic of a renamed table.
+	for table := range w.renames {
+		if w.catalog.exists(table) && slices.Contains(loss.Topics, w.plan.topicOf(table)) && !w.isPublishedToFirstTopic(status, table) {
+			w.keepTopic(table)
+			return
+		}
+	}
+
 	w.judgeRequestForRebuild(r, loss)
 	w.rebuildReader(r)
 }
@@ -128,8 +136,12 @@ func (w *world) skipMessageOfDroppedTable(status *api.Status, r *reader) {
 	}
 
 	w.judgeBlockedReader(r, at)
-	if r.kind == library || !w.catalog.wasDropped(firstNameOf(at.Table)) {
-		return // a Sync must reach the truncate by itself
+
+	// A Sync must reach the truncate by itself. A name that the table had left before gets none.
+	table := firstNameOf(at.Table)
+	hadLeftName := at.Table == table && w.renames[table].to != ""
+	if r.kind == library && !hadLeftName || !w.catalog.wasDropped(table) {
+		return
 	}
 	w.note("%s skips %+v", r.name, *at)
 

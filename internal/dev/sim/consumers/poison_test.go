@@ -147,7 +147,7 @@ func (w *world) redriveLetter(r *reader, letter *group.Record) error {
 	m.Topic = w.topicOfName(m.Table)
 	w.note("redriving the row %s of %s for %s", m.Key, m.Table, r.name)
 
-	if w.catalog.wasDropped(firstNameOf(m.Table)) {
+	if w.catalog.wasDropped(firstNameOf(m.Table)) && m.Op != kafkasync.Truncated {
 		headers, _ := m.AppendHeaders(nil, nil)
 		closing := deadletter.Resolution(r.name, m.Topic, broker.Record{Key: m.Key, Value: m.Value, Headers: headers})
 		w.Kafka.Topics.Append(r.letterTopic(), 0, grouptest.Record{Key: closing.Key, Value: closing.Value, Headers: closing.Headers})

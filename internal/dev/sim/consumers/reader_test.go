@@ -160,7 +160,12 @@ func (r *reader) write(table string, id int64, row stored) {
 
 func (r *reader) truncate(table string, version int64) {
 	for _, id := range r.below(table, version) {
-		r.write(table, id, stored{version: version})
+		// If a run repeats a truncate, the rows that were inserted after it follow again.
+		if r.world.plan.hasEvent(truncate) && r.world.plan.hasEvent(lateCommit, killLeader) {
+			r.put(table, id, stored{version: version})
+		} else {
+			r.write(table, id, stored{version: version})
+		}
 	}
 }
 

@@ -135,6 +135,12 @@ func (w *world) topicOfName(name string) string {
 // topicOf returns the topic of a table's current name, or of its former one if that has the rule.
 func (w *world) topicOf(table string) string { return w.topicOfName(w.catalog.names.nameOf(table)) }
 
+func (w *world) isPublishedToFirstTopic(status *api.Status, table string) bool {
+	return slices.ContainsFunc(namesOf(table), func(name string) bool {
+		return slices.Contains(status.Pipelines[0].Tables, name) && w.topicOfName(name) == w.plan.topicOf(table)
+	})
+}
+
 // followRenames does what a problem asks for if that tells of a rename, and reports whether it does.
 func (w *world) followRenames(c *api.Condition) bool {
 	for _, table := range tableNames {

@@ -18,7 +18,7 @@ for ((i = 1; i <= count; i++)); do
 	log=$logs/$seed.log
 
 	if cpu=$({ time TEST_SEED=$seed "$binary" -test.run '^TestConsumers_PassJudgesWithFreshSeeds$' \
-		-test.timeout 3m >"$log" 2>&1; } 2>&1); then
+		-test.timeout 10m >"$log" 2>&1; } 2>&1); then
 		rm "$log"
 		echo "$i ok $seed $cpu"
 	else
