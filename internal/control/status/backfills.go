@@ -4,12 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -63,8 +65,8 @@ func (c *Collector) addGaps(status *api.Status, p raftstate.Pipeline, all []back
 	awaitsLog := m != nil && m.Status.RepairAwaitsLog()
 
 	status.Gaps = slices.Grow(status.Gaps, len(p.Gaps))
-	for _, g := range p.Gaps {
-		shown := GapStatusOf(p.Name, g, mode)
+	for i, shown := range c.gapTexts.of(p, mode) {
+		g := p.Gaps[i]
 		one, known := closedBy[g]
 		if !known && g.Routine() {
 			one, known = paused[g.Table]
@@ -91,6 +93,35 @@ func (c *Collector) addGaps(status *api.Status, p raftstate.Pipeline, all []back
 		}
 		status.Gaps = append(status.Gaps, shown)
 	}
+}
+
+// gapTexts keeps the last result of GapStatusOf for each gap. Without initial snapshots, each of
+// tens of thousands of tables has a gap for good, and the leader builds a status every few seconds.
+type gapTexts struct {
+	mu         sync.Mutex
+	byPipeline map[string]shownGaps
+}
+
+type shownGaps struct {
+	stored []source.Gap // Raft replaces the slice if a gap changes
+	shown  []api.Gap
+}
+
+// of returns the status of each of a pipeline's gaps. The caller must not modify the result.
+func (t *gapTexts) of(p raftstate.Pipeline, mode backfill.AutoStartMode) []api.Gap {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if last := t.byPipeline[p.Name]; slicesx.Identical(last.stored, p.Gaps) {
+		return last.shown
+	}
+
+	if t.byPipeline == nil {
+		t.byPipeline = map[string]shownGaps{}
+	}
+	shown := slicesx.Map(p.Gaps, func(g source.Gap) api.Gap { return GapStatusOf(p.Name, g, mode) })
+	t.byPipeline[p.Name] = shownGaps{p.Gaps, shown}
+	return shown
 }
 
 // recentlyRepairedGaps returns the gaps (missed changes) that a backfill has repaired, if it ended

@@ -99,6 +99,7 @@ type Collector struct {
 	history   *chartHistory
 	consumers *consumerMonitor
 	unreached atomic.Pointer[Reachability] // see RecordUnreachableServers
+	gapTexts  gapTexts
 
 	kafkaMoved atomic.Pointer[kafkasync.Fault] // see watchKafkaCluster
 	tableRates atomic.Pointer[tableRates]      // see measureTableRates

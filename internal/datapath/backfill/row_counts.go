@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -74,7 +75,7 @@ func (e *estimator) run(ctx context.Context) {
 	for running := true; running; running = wait.For(ctx, estimateInterval) {
 		view := e.Repository.View()
 
-		for tables := range slices.Chunk(e.unmeasuredTables(&view), maxPlannedTables) {
+		for tables := range slices.Chunk(e.unmeasuredTables(&view, nil), maxPlannedTables) {
 			if err := e.estimate(ctx, tables); err != nil {
 				e.Logger.DebugContext(ctx, "the sizes of tables could not be estimated", "err", err)
 				break
@@ -84,7 +85,8 @@ func (e *estimator) run(ctx context.Context) {
 }
 
 // unmeasuredTables returns the tables that need an estimate, and whose present size can be trusted.
-func (e *estimator) unmeasuredTables(view *View) (tables []string) {
+// Unless among is nil, it looks only at those tables.
+func (e *estimator) unmeasuredTables(view *View, among map[string]bool) (tables []string) {
 	excluded := view.WithheldTables()
 	for _, g := range view.Gaps {
 		awaitsSnapshot := g.Kind == source.GapInitial && e.Mode.ShouldStartBackfillFor(g)
@@ -94,7 +96,8 @@ func (e *estimator) unmeasuredTables(view *View) (tables []string) {
 	}
 
 	for _, c := range view.Covered {
-		if c.Until == "" && !excluded[c.Table] && !e.out.RowCount(c.Table).Measured && e.needsCount(c.Table) {
+		isCandidate := c.Until == "" && (among == nil || among[c.Table])
+		if isCandidate && !excluded[c.Table] && !e.out.RowCount(c.Table).Measured && e.needsCount(c.Table) {
 			tables = append(tables, c.Table)
 		}
 	}
@@ -125,7 +128,7 @@ func (e *estimator) estimate(ctx context.Context, tables []string) error {
 
 	view := e.Repository.View()
 	counts := map[string]source.RowCount{}
-	for _, table := range e.unmeasuredTables(&view) {
+	for _, table := range e.unmeasuredTables(&view, slicesx.Set(tables)) {
 		if correction, ok := corrections[table]; ok {
 			counts[table] = source.RowCount{Rows: max(0, e.out.RowCount(table).Rows+correction), Measured: true}
 		}

@@ -11,7 +11,9 @@ import (
 // by its position. The zero value is empty.
 type PatternIndex struct {
 	byParts map[patternParts][]int
-	partial []int // the patterns with a wildcard that is only a part of a name, as in order_*
+	// partial holds the patterns in which a wildcard is only a part of a name, such as order_*. In
+	// its keys, that name is *.
+	partial map[patternParts][]int
 	count   int
 }
 
@@ -21,6 +23,7 @@ type patternParts struct{ schema, table string }
 func (x *PatternIndex) Add(pattern string) {
 	if x.byParts == nil {
 		x.byParts = map[patternParts][]int{}
+		x.partial = map[patternParts][]int{}
 	}
 
 	// A pattern also matches the name that equals its text: see tablePattern.matches.
@@ -30,11 +33,17 @@ func (x *PatternIndex) Add(pattern string) {
 		x.byParts[parts] = append(x.byParts[parts], x.count)
 	}
 
-	isPartial := func(part string) bool { return part != "*" && strings.ContainsAny(part, "*?") }
-	if isPartial(p.schema) || isPartial(p.table) {
-		x.partial = append(x.partial, x.count)
+	if wide := (patternParts{widen(p.schema), widen(p.table)}); wide != (patternParts{p.schema, p.table}) {
+		x.partial[wide] = append(x.partial[wide], x.count)
 	}
 	x.count++
+}
+
+func widen(name string) string {
+	if strings.ContainsAny(name, "*?") {
+		return "*"
+	}
+	return name
 }
 
 // FirstIncluding returns the first position that includes accepts, or -1. It skips the patterns for
@@ -48,18 +57,14 @@ func (x *PatternIndex) FirstIncluding(narrow string, includes func(at int) bool)
 }
 
 // first returns the first position that matches accepts, or -1. It tries the patterns whose parts
-// are the given ones or *, and some others.
-func (x *PatternIndex) first(schema, table string, others []int, matches func(at int) bool) int {
+// are the given ones or *, in x.byParts and in others.
+func (x *PatternIndex) first(schema, table string, others map[patternParts][]int, matches func(at int) bool) int {
 	first := -1
-	for _, candidates := range [][]int{
-		x.byParts[patternParts{schema, table}],
-		x.byParts[patternParts{schema, "*"}],
-		x.byParts[patternParts{"*", table}],
-		x.byParts[patternParts{"*", "*"}],
-		others,
-	} {
-		if i := slices.IndexFunc(candidates, matches); i >= 0 && (first < 0 || candidates[i] < first) {
-			first = candidates[i]
+	for _, parts := range []patternParts{{schema, table}, {schema, "*"}, {"*", table}, {"*", "*"}} {
+		for _, candidates := range [][]int{x.byParts[parts], others[parts]} {
+			if i := slices.IndexFunc(candidates, matches); i >= 0 && (first < 0 || candidates[i] < first) {
+				first = candidates[i]
+			}
 		}
 	}
 	return first

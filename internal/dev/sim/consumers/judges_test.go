@@ -231,7 +231,8 @@ func (w *world) judgeCost(status *api.Status) {
 	const perLoss = 20
 	losses, kills := w.struck[loseWAL]+w.struck[failRestore], w.struck[killLeader]
 	runs := 2 + 2*(kills+w.struck[deleteTopic]+w.struck[drop]) + w.struck[lateCommit] + perLoss*(losses+min(losses, 1)*kills)
-	runs += 3*w.struck[rename] + 2*w.struck[swap] + perLoss*w.struck[refuseTopics]
+	runs += 3*w.struck[rename] + 2*w.struck[swap]
+	runs += 4 * perLoss * w.struck[refuseTopics] // for a topic in use, it retries for up to four minutes
 	if got := int(status.Pipelines[0].Epoch); got > runs {
 		w.fail(cheap, "got %d runs of the pipeline, want at most %d", got, runs)
 	}
