@@ -120,6 +120,7 @@ func ruleKeys() keySpec {
 		plain("shared", kindBool),
 		text("refresh"),
 		plain("ignore", kindList).redactedAs(classColumns).in(capturedRules),
+		plain("track", kindList).redactedAs(classColumns),
 		listOf("touches").redactedAs(classColumns).in(capturedRules),
 		plain("publish", kindBool).in(capturedRules),
 		enum("notices", "auto", "show", "resend", "off").in(capturedRules),

@@ -7,6 +7,7 @@ import (
 	"github.com/goccy/go-yaml/ast"
 	"github.com/goccy/go-yaml/token"
 
+	"github.com/kafkasync/kafkasync/internal/datapath/credential"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -101,6 +102,7 @@ func (r *reader) readRule(f field, pipeline scalarValue, routes *allPipelineRule
 		"write a duration from 1m to 366d, such as 7d, or 0 (the default) to disable recurring backfills")
 	r.readDelayAndTombstoneSettings(o, &one, routes)
 	r.readShared(o, &one)
+	r.readTrackedColumns(o, &one)
 	return one
 }
 
@@ -132,6 +134,26 @@ func (r *reader) readShared(o *yamlMapping, one *parsedRule) {
 	if one.rule.Shared && one.rule.Tombstones {
 		r.reportProblem(o.fields["shared"].key, o.path+" cannot have both shared and tombstones",
 			`remove shared, and set topic: "{pipeline}.{table}", because a tombstone would also remove another pipeline's row with the same key`)
+	}
+}
+
+func (r *reader) readTrackedColumns(o *yamlMapping, one *parsedRule) {
+	f, ok := o.get("track")
+	if !ok {
+		return
+	}
+	one.rule.Track = r.readColumnNames(f, "list the columns whose old and new values consumers need, such as [state]")
+
+	if one.rule.Tombstones {
+		r.reportProblem(f.key, o.path+" cannot have both track and tombstones",
+			"remove one of them, because a compacted topic keeps only the last change of each row")
+	}
+
+	for _, name := range one.rule.Track {
+		if credential.IsSecret(name) && !credential.IsFlag(name) {
+			r.reportAtValue(f, fmt.Sprintf("%s contains %q, which looks like a credential", f.path, name),
+				"remove the column, because whoever reads the topic would get its values; track a column that changes with it, such as a timestamp")
+		}
 	}
 }
 

@@ -106,7 +106,7 @@ func (b *batch) add(msg *waitingMessage, at dueTimestamp) bool {
 }
 
 func messageWireSize(m *kafkasync.Message) int {
-	size := headerOverheadBytes + len(m.Key) + len(m.Value) + len(m.Pipeline) + len(m.Table) + len(m.Installation) + len(m.Pos)
+	size := headerOverheadBytes + len(m.Key) + len(m.Value) + len(m.Changes) + len(m.Pipeline) + len(m.Table) + len(m.Installation) + len(m.Pos)
 	for i := range m.Extra {
 		size += len(m.Extra[i].Key) + len(m.Extra[i].Value)
 	}

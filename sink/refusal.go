@@ -60,7 +60,7 @@ func (e *PartialError) Unwrap() error { return e.Err }
 // often they are sent. It describes those messages, because a broker does not name the record.
 type RefusedError struct {
 	Topic    string
-	MinBytes int  // of key and value together; 0 if the size is not the reason
+	MinBytes int  // see RowBytes; 0 if the size is not the reason
 	Keyless  bool // only messages without a key are refused
 	Err      error
 }
@@ -71,9 +71,12 @@ func (e *RefusedError) Error() string { return e.Err.Error() }
 // Unwrap returns Err.
 func (e *RefusedError) Unwrap() error { return e.Err }
 
+// RowBytes returns the size of the parts of a message that depend on its row.
+func RowBytes(m *kafkasync.Message) int { return len(m.Key) + len(m.Value) + len(m.Changes) }
+
 // Covers reports whether m is among the refused messages.
 func (e *RefusedError) Covers(m *kafkasync.Message) bool {
-	return m.Topic == e.Topic && len(m.Key)+len(m.Value) >= e.MinBytes && (!e.Keyless || m.Key == nil)
+	return m.Topic == e.Topic && RowBytes(m) >= e.MinBytes && (!e.Keyless || m.Key == nil)
 }
 
 // refusalLifetime is how long a refusal is believed. An operator may have raised the topic's limit.

@@ -1,6 +1,10 @@
 package source
 
-import "context"
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync"
+)
 
 // Describer is a source that can describe tables as they are now.
 type Describer interface {
@@ -20,6 +24,9 @@ type Description struct {
 	Padded []string
 	// AdvisedKey is the key that a table without one has once the advice of the status is followed.
 	AdvisedKey []string
+	// TrackingFault says why the log does not show each change of the tracked columns. It is nil if
+	// the log does.
+	TrackingFault *kafkasync.Fault
 }
 
 // TextFormat identifies the text format of a column's values. In two columns with the same

@@ -34,6 +34,9 @@ const (
 	GapColumns GapKind = "columns"
 	// GapTruncate is for a TRUNCATE whose message could have emptied the rows of another database.
 	GapTruncate GapKind = "truncate"
+	// GapUntracked is for messages that lack the change of a tracked column. It has no To while its
+	// cause lasts.
+	GapUntracked GapKind = "untracked"
 	// GapPartition is for a partition that has left its table with rows.
 	GapPartition GapKind = "partition"
 	// GapCascade is for the changes of a foreign key that the source has failed to follow.
@@ -58,7 +61,13 @@ func (g Gap) Routine() bool {
 
 // Guarded reports whether the delete guard applies to the gap's sweep. It does unless the log or
 // the catalog has shown why rows are gone.
-func (g Gap) Guarded() bool { return g.Kind != GapColumns && g.Kind != GapTruncate && !g.Routine() }
+func (g Gap) Guarded() bool {
+	return g.Kind != GapColumns && g.Kind != GapTruncate && g.Kind != GapUntracked && !g.Routine()
+}
+
+// AwaitsTracking reports whether the gap is one of kind GapUntracked whose cause may still last. It
+// stands for no missing message. Once it has ended, it may have replaced a gap that does.
+func (g Gap) AwaitsTracking() bool { return g.Kind == GapUntracked && g.To == "" }
 
 // Outranks reports whether the gap's repair is more guarded or more urgent than that of another
 // gap, which therefore must not take its place.

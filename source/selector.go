@@ -1,11 +1,6 @@
 package source
 
-import (
-	"slices"
-	"time"
-
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
-)
+import "time"
 
 // Selector tells a source what the config file and the stores ask of its tables. The program has
 // one implementation, route.Router. A test's selector embeds sourcetest.Columns.
@@ -31,6 +26,9 @@ type TableRules interface {
 	// tables have none. A source skips an update that changes only these columns, provided that the
 	// WAL or binlog holds the whole old row.
 	IgnoredColumns(table string, primaryKey []string) []string
+	// TrackedColumns returns the columns of a table whose old and new values its messages report.
+	// They are optional, like the columns that stores read.
+	TrackedColumns(table string) []string
 
 	// HasRules reports whether the config file has rules that select tables. If not, only the
 	// tables that stores read are captured.
@@ -130,15 +128,3 @@ const (
 	ResendOnNotice // record a routine Gap, whose repair waits for no turn
 	OmitNotices
 )
-
-// AppendColumnsReadByStores extends wanted with the columns that the queries of stores read. It
-// considers only the columns in logged, which are those in the WAL or binlog. optional is the
-// number of columns appended. If stores read any, the columns for Table.Identity are appended too.
-func AppendColumnsReadByStores(s StoreNeeds, table string, wanted, logged []string, identity ...string) (all []string, optional int) {
-	read := s.ColumnsReadByStores(table, logged)
-	if len(read) > 0 {
-		read = slices.Concat(read, slicesx.Without(identity, read...))
-	}
-	added := slicesx.Without(read, wanted...)
-	return append(slices.Clip(wanted), added...), len(added)
-}

@@ -35,9 +35,12 @@ type Table struct {
 	// parent row, such as an order line's order_id. An update may then have moved the row to
 	// another parent although Change.Old is nil. This matters only for touches.
 	LacksOld bool
-	// Optional is the number of columns at the end of Columns that are decoded only because the
-	// queries of stores read them: see StoreNeeds.
+	// Optional is the number of columns at the end of Columns that are decoded only because they
+	// are tracked, or the queries of stores read them: see AppendOptionalColumns.
 	Optional int
+	// OldUnlogged names the tracked columns that a replica identity lacks. A nil Change.Old, or a
+	// NULL in it, says nothing about them.
+	OldUnlogged []string
 	// OldUnknown names the columns that stores read and whose old values are not in the WAL or
 	// binlog. Ignore what Change.Old holds for these columns.
 	OldUnknown []string
@@ -114,7 +117,9 @@ type Change struct {
 	// New is the row after the change, and Old the row before it, each with the values of
 	// Table.Columns. New is nil for Deleted. Old is nil if the WAL or binlog lacks the old row, as
 	// for an update that does not change the replica identity. Both are nil for Truncated.
-	New, Old  []Value
+	New, Old []Value
+	// Effect is set for a cascade of a tracked table, whose New and Old can span other changes.
+	Effect    *Effect
 	Committed time.Time // by the server's clock; the message header "ts"
 	Place     string    // the transaction's position; the message header "pos"
 	// ClockOffset is how far the server's clock is ahead: see Batch.SetClockOffset.

@@ -167,6 +167,9 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 
 	key, value := keyAndValueForText(m.Key, m.Value)
 	fmt.Fprintf(&line, "%-24s  %-9s  %s  %s  %s", when, operationName(m.Op), table, key, value)
+	if m.Changes != nil {
+		fmt.Fprintf(&line, "  changes %s", quoteIfUnprintable(m.Changes))
+	}
 	if m.Seq != 0 {
 		fmt.Fprintf(&line, "  seq %d", m.Seq)
 	}
@@ -240,6 +243,8 @@ type jsonMessage struct {
 	// Value is the record's value: a JSON string if the value is not valid JSON, and null for a
 	// tombstone.
 	Value json.RawMessage `json:"value"`
+	// Changes is the header of that name, encoded like Value.
+	Changes json.RawMessage `json:"changes,omitempty"`
 
 	Op       string `json:"op,omitempty"`
 	Pipeline string `json:"pipeline,omitempty"`
@@ -285,6 +290,9 @@ func newJSONMessage(m *kafkasync.Message) jsonMessage {
 	}
 
 	r.Key, r.Value = keyAndValueForJSON(m.Key, m.Value)
+	if m.Changes != nil {
+		_, r.Changes = keyAndValueForJSON(nil, m.Changes)
+	}
 	if m.Op != 0 {
 		r.Op = m.Op.String()
 	}

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -74,7 +75,7 @@ func joinGaps(first, second source.Gap) source.Gap {
 	}
 
 	joined.From = first.From
-	joined.To = second.To
+	joined.To = cmp.Or(second.To, first.To) // only a gap of its own kind may lack an end
 	return joined
 }
 

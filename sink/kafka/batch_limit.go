@@ -111,15 +111,15 @@ func recordBytes(m *kafkasync.Message) int64 {
 
 // tooLargeFault names the message's table and sizes, never its content.
 func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
-	limit := 2 * (len(m.Key) + len(m.Value) + 1024)
+	limit := 2 * (sink.RowBytes(m) + 1024)
 	raise := s.admin.formatAlterTopicCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))
 
 	return new(kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("a message of table %s for topic %s is too large for Kafka (key %d bytes, value %d bytes)",
-			m.Table, m.Topic, len(m.Key), len(m.Value)),
+			m.Table, m.Topic, len(m.Key), len(m.Value)+len(m.Changes)),
 		Risk: riskOfRefusal,
-		Err:  &sink.RefusedError{Topic: m.Topic, MinBytes: len(m.Key) + len(m.Value), Err: err},
+		Err:  &sink.RefusedError{Topic: m.Topic, MinBytes: sink.RowBytes(m), Err: err},
 	}).WithFix("delete the row or shorten its key; or remove the large column from the table rule's payload; " +
 		"or, unless the broker is embedded, raise both message.max.bytes (under kafka.config) and the topic's limit: " + step.Command(raise))
 }

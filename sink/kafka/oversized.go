@@ -23,7 +23,7 @@ const surelyAcceptedBytes = 16 << 10
 func (s *Sink) nextUnproven(msgs []kafkasync.Message) int {
 	for i := range msgs {
 		m := &msgs[i]
-		size := len(m.Key) + len(m.Value)
+		size := sink.RowBytes(m)
 		if size > surelyAcceptedBytes && size > s.largestAccepted[m.Topic] && m.Op != kafkasync.Truncated {
 			return i
 		}
@@ -36,7 +36,7 @@ func (s *Sink) publishAlone(ctx context.Context, msgs []kafkasync.Message, at in
 	m := &msgs[at]
 	err := s.publish(ctx, msgs[at:at+1])
 	if err == nil {
-		s.largestAccepted[m.Topic] = len(m.Key) + len(m.Value)
+		s.largestAccepted[m.Topic] = sink.RowBytes(m)
 		return nil
 	}
 

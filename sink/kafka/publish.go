@@ -280,7 +280,7 @@ func (s *Sink) notifyIfAcksResumed() {
 
 // inFlightBytes estimates how many bytes of memory a message takes while it is in flight.
 func inFlightBytes(m *kafkasync.Message) int64 {
-	sum := recordOverhead + int64(len(m.Key)+len(m.Value)+len(m.Pipeline)+len(m.Table)+len(m.Installation)+len(m.Pos))
+	sum := recordOverhead + int64(len(m.Key)+len(m.Value)+len(m.Changes)+len(m.Pipeline)+len(m.Table)+len(m.Installation)+len(m.Pos))
 	for i := range m.Extra {
 		sum += int64(len(m.Extra[i].Key) + len(m.Extra[i].Value))
 	}

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"cmp"
 	"strconv"
 	"sync"
@@ -112,7 +113,7 @@ func sameHeadersExceptSeq(m, before *kafkasync.Message) bool {
 	return m.Op == before.Op && m.Table == before.Table && m.Pos == before.Pos && m.Committed.Equal(before.Committed) &&
 		m.Delay == before.Delay && m.Delayed == before.Delayed && m.Sweep == before.Sweep && m.For == before.For &&
 		m.Routine == before.Routine && m.Dropped == before.Dropped && m.Installation == before.Installation &&
-		m.Xid == before.Xid && m.Pipeline == before.Pipeline && len(m.Extra)+len(before.Extra) == 0
+		m.Xid == before.Xid && m.Pipeline == before.Pipeline && len(m.Extra)+len(before.Extra) == 0 && bytes.Equal(m.Changes, before.Changes)
 }
 
 func (b *batch) full() bool {

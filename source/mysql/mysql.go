@@ -165,6 +165,13 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	}
 	defer c.Close()
 
+	var facts server.Facts
+	if source.TracksAny(s.selector, names) {
+		if facts, err = c.Inspect(ctx); err != nil {
+			return nil, s.dialer.WithPipelineName(err)
+		}
+	}
+
 	catalog.PrefetchDescribe(ctx, c, names)
 
 	described := map[string]source.Description{}
@@ -182,6 +189,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 			d.Types[column.Name] = rows.TypeFromCatalog(column.DataType, column.Type)
 			d.Forms[column.Name] = column.TextFormat()
 		}
+		d.TrackingFault = check.TrackingFault(s.selector, facts, t)
 		described[name] = d
 	}
 

@@ -260,7 +260,7 @@ func (t *tableCache) buildDefinition(ctx context.Context, m *replication.TableMa
 		}}
 	}
 
-	d.table.Columns, d.table.Optional = source.AppendColumnsReadByStores(t.selector, name, d.table.Columns, info.Definition().Columns)
+	d.table.Columns, d.table.Optional = source.AppendOptionalColumns(t.selector, name, d.table.Columns, info.Definition().Columns)
 	d.layout.AddOptionalColumns(info, d.table.Columns[len(ordinals):])
 	d.description = described
 	d.table.Types = d.layout.Types(info)

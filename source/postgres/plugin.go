@@ -71,7 +71,7 @@ func (p *plugin) canStreamInBinaryFormat(ctx context.Context, conn *pgx.Conn, pu
 }
 
 // typesOfWantedColumns returns the type OIDs of the columns that must be decoded: those that the
-// table's config rule selects, and those that the queries of stores read.
+// table's config rule selects or tracks, and those that the queries of stores read.
 func (p *plugin) typesOfWantedColumns(t *catalog.Table) []uint32 {
 	// The error can be ignored here: the decoder reports a config rule that does not fit the table.
 	wanted, err := t.WantedColumns(p.selector)
@@ -83,7 +83,7 @@ func (p *plugin) typesOfWantedColumns(t *catalog.Table) []uint32 {
 	if x := t.ReplicaIdentityIndex(); x != nil {
 		identity = x.Columns
 	}
-	wanted, _ = source.AppendColumnsReadByStores(p.selector, t.Name, wanted, t.ColumnNames(), identity...)
+	wanted, _ = source.AppendOptionalColumns(p.selector, t.Name, wanted, t.ColumnNames(), identity...)
 
 	var oids []uint32
 	for _, a := range t.Columns {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/backfill"
+	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -27,11 +28,22 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		return nil, err
 	}
 
-	described := map[string]source.Description{}
-	for _, t := range found {
-		if described[t.Name], err = t.Describe(ctx, conn, s.selector); err != nil {
+	var publication *capture.Publication
+	if source.TracksAny(s.selector, names) {
+		if publication, err = s.publisher.Find(ctx, conn); err != nil {
 			return nil, err
 		}
+	}
+
+	described := map[string]source.Description{}
+	for _, t := range found {
+		d, err := t.Describe(ctx, conn, s.selector)
+		if err != nil {
+			return nil, err
+		}
+
+		d.TrackingFault = s.publisher.TrackingFault(publication, &t)
+		described[t.Name] = d
 	}
 	return described, nil
 }

@@ -49,6 +49,9 @@ func (c Columns) IdentifyingColumns(table string, primaryKey []string) []string 
 // IgnoredColumns implements source.Selector.
 func (Columns) IgnoredColumns(string, []string) []string { return nil }
 
+// TrackedColumns implements source.Selector.
+func (Columns) TrackedColumns(string) []string { return nil }
+
 // HasRules implements source.Selector.
 func (Columns) HasRules() bool { return true }
 

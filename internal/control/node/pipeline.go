@@ -93,6 +93,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		IsTopicMixed:    neighbors.isTopicMixed,
 		Drops:           n.newDrops(neighbors, source, backfillsAfterOffsets{stored, saveOffsets}, log),
 		Names:           names,
+		Tracking:        tracking{raft: n.raft, pipeline: p.Name, router: router, db: source},
 		DelayedTopics:   &n.delayGate,
 
 		KeepsLastPayload: keepsLastPayload(p.Rules, router),

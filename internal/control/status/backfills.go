@@ -151,6 +151,9 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api.Gap {
 	fix, closing := step.Prose("wait: a backfill will resend the table"), true
 	switch {
+	case g.AwaitsTracking():
+		fix = "apply the fix that this command prints; the table is resent afterwards: " + step.Command("kafkasync check")
+		closing = false
 	case g.To == "":
 		fix = "wait until the table is captured again, and a backfill resends it; if it is not fully published, fix that first"
 		if mode == backfill.Off {

@@ -18,6 +18,7 @@ var (
 		`(_(data|store|storage|cache|v?[0-9]+))?$`)
 	secret = regexp.MustCompile(`^pass$|(^|_)(` + words + `|passwd|pwd|passphrase|user_pass|(private|secret)_?key|(backup|recovery)_?code)s?` +
 		`(_?(hash|digest|salt|encrypted|ciphertext))?$`)
+	flag = regexp.MustCompile(`^(is|has|needs|requires?|must)_`)
 
 	wordStart = regexp.MustCompile(`([a-z0-9])([A-Z])`)
 )
@@ -35,6 +36,10 @@ func IsTable(fullName string) bool {
 // IsSecret reports whether a column's name says that its values are credentials, or help to find
 // them, as the hash of a password does. A reference to a session, such as session_id, is no secret.
 func IsSecret(name string) bool { return secret.MatchString(inSnakeCase(name)) }
+
+// IsFlag reports whether a column's name says that it is a yes or a no, such as has_password. It
+// stands in for FitsType where the type is not known.
+func IsFlag(name string) bool { return flag.MatchString(inSnakeCase(name)) }
 
 // FitsType reports whether a type can hold a credential. A number cannot: a session with such a key
 // has its cookie in another column.

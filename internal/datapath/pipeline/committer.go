@@ -20,6 +20,7 @@ type committer struct {
 	status        *Status
 	touch         *touchQueue
 	skipped       *skippedRows
+	unknown       *unknownChanges
 	topics        *topicMonitor
 	rows          *rowCounter
 
@@ -106,6 +107,9 @@ func (c *committer) checkpoint(ctx context.Context) error {
 	newest := c.releaseHeldPosition()
 	if published := c.acked.newest(); published != "" {
 		if err := c.skipped.recordGaps(ctx, published); err != nil {
+			return err
+		}
+		if err := c.unknown.recordGaps(ctx); err != nil {
 			return err
 		}
 

@@ -105,6 +105,8 @@ type Config struct {
 	Drops Drops
 	// Names may be nil. A rule then applies only to the names that it matches.
 	Names Names
+	// Tracking may be nil if no rule has `track`.
+	Tracking Tracking
 	// DelayedTopics is shared by all pipelines of a node. It may be nil.
 	DelayedTopics *DelayedTopicGate
 	// IsBrokerEmbedded says that Kafka's messages end with this process, so that their offsets need
@@ -175,6 +177,9 @@ func New(cfg Config) (*Pipeline, error) {
 	}
 	if cfg.Names == nil {
 		cfg.Names = fixedNames{}
+	}
+	if cfg.Tracking == nil {
+		cfg.Tracking = noTracking{}
 	}
 	if cfg.Dependents == nil {
 		cfg.Dependents = noopDependencyTracker{}

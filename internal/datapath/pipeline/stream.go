@@ -32,6 +32,7 @@ func (p *Pipeline) streamChanges(
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
 	touched := &touchQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	skipped := p.newSkippedRows(lease)
+	unknown := p.newUnknownChanges(lease)
 	visibility := newVisibilityWatch(p.cfg.NewVisibility(lease.Position), p.log)
 
 	read := &reader{stream: stream, names: p.cfg.Names, status: p.status}
@@ -50,6 +51,7 @@ func (p *Pipeline) streamChanges(
 		recentlyChanged: newRecentlyChangedRows(),
 		touch:           touched,
 		skipped:         skipped,
+		unknown:         unknown,
 		truncates:       newTruncateLog(lease),
 		rows:            lease.rows,
 		visibility:      visibility,
@@ -63,6 +65,7 @@ func (p *Pipeline) streamChanges(
 		status:        p.status,
 		touch:         touched,
 		skipped:       skipped,
+		unknown:       unknown,
 		topics:        topics,
 		rows:          lease.rows,
 		dependents:    p.cfg.Dependents,
@@ -113,6 +116,7 @@ func (p *Pipeline) streamChanges(
 
 	drops := &DropRun{lease: lease, topics: topics, status: p.status, out: p.newBackfillPublisher(lease, publish, topicIDs, end)}
 	start(func() error { return p.cfg.Drops.Run(ctx, drops) })
+	start(func() error { return unknown.endGaps(ctx, &lookups.logEnd) })
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
 	if p.cfg.RunBackfills != nil {
 		start(func() error { return p.cfg.RunBackfills(ctx, backfills) })
@@ -228,6 +232,7 @@ type publisher struct {
 	recentlyChanged *recentlyChangedRows
 	touch           *touchQueue
 	skipped         *skippedRows
+	unknown         *unknownChanges
 	truncates       *truncateLog
 	rows            *rowCounter
 	visibility      *visibilityWatch
@@ -347,6 +352,7 @@ func (p *publisher) buildMessages(b *source.Batch, writers map[string]OtherWrite
 		p.msgs = p.dependents.AppendDocumentMessages(p.msgs, &p.buf, c)
 	}
 
+	p.unknown.add(p.buf.Unknown)
 	p.msgs = p.skipped.withoutRefused(p.msgs)
 	return nil
 }

@@ -200,8 +200,8 @@ func (l *runLease) withTouchedTables(covered []source.Coverage, gaps []source.Ga
 	}
 	for _, g := range gaps {
 		// The initial load is recorded as a gap too, but causes no touches: no change was missed,
-		// and the other tables get their own initial load.
-		if g.Kind == source.GapInitial {
+		// and the other tables get their own initial load. An untracked change has had its touches.
+		if g.Kind == source.GapInitial || g.Kind == source.GapUntracked {
 			continue
 		}
 

@@ -85,6 +85,12 @@ func (l *tableMessageLayout) appendChangedRow(
 		return dst, err
 	}
 
+	if len(l.tracked) > 0 {
+		for i := before; i < len(dst); i++ {
+			l.setChanges(&dst[i], buf, c)
+		}
+	}
+
 	if l.isTouchTarget && c.Op != kafkasync.Truncated {
 		for i := before; i < len(dst); i++ {
 			buf.sentRows.addIfNew(&dst[i])

@@ -20,12 +20,15 @@ type Buffer struct {
 	// TouchQueries holds the touch queries collected since the last Reset. They select the rows
 	// of other tables that the changes republish; see TouchRule.
 	TouchQueries TouchQuerySet
+	// Unknown holds the tables whose messages since the last Reset lack a tracked change.
+	Unknown map[string]UnknownChange
 }
 
 // Reset lets the Buffer reuse the bytes of all messages.
 func (b *Buffer) Reset() {
 	b.bytes = b.bytes[:0]
 	b.TouchQueries = TouchQuerySet{}
+	b.Unknown = nil
 }
 
 // bytesFromOffset returns b.bytes[at:]. The result has no spare capacity, so that appending to it

@@ -14,14 +14,15 @@ func (r *Router) HasDelay(table string) bool {
 
 // IgnoredColumns implements source.TableRules. It returns the columns in the `ignore` setting
 // of the table's rule. It omits the columns that messages depend on: those in the key or the
-// payload, and those that decide which rows of other tables a change republishes.
+// payload, the tracked ones, and those that decide which rows of other tables a change
+// republishes.
 func (r *Router) IgnoredColumns(table string, primaryKey []string) []string {
 	rule := r.findRule(table)
 	if rule == nil || len(rule.Ignore) == 0 {
 		return nil
 	}
 
-	needed := slices.Concat(r.Key(table, primaryKey), primaryKey, sourcesOf(rule.Payload))
+	needed := slices.Concat(r.Key(table, primaryKey), primaryKey, sourcesOf(rule.Payload), r.TrackedColumns(table))
 	for i := range rule.Touches {
 		needed = slices.Concat(needed, rule.Touches[i].joinColumnsOfChangedRow(), rule.Touches[i].Changed)
 	}

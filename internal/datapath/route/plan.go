@@ -20,6 +20,7 @@ type tableMessageLayout struct {
 	messageTemplate kafkasync.Message // the fields that all messages of the table share
 	key             []int             // columns of the key
 	payload         []field
+	tracked         []trackedColumn
 	// identity holds the columns that identify a row to consumers: the columns of the message key,
 	// plus any primary key columns in the payload. An update that changes one of them is published
 	// as a delete and a create.
@@ -41,6 +42,10 @@ type tableMessageLayout struct {
 type field struct {
 	name   []byte // as JSON, including the colon: "id":
 	column int
+}
+
+func newField(name string, column int) field {
+	return field{name: append(source.AppendJSONString(nil, name), ':'), column: column}
 }
 
 // WantedColumns returns those of a table's columns that the source must decode: the columns of the
@@ -118,13 +123,14 @@ func (r *Router) buildMessageLayout(table *source.Table, rule *rule, topic strin
 
 	p.identity = slices.Clone(p.key)
 	for _, c := range payload {
-		f := field{name: append(source.AppendJSONString(nil, c.Name), ':'), column: slices.Index(table.Columns, c.Source)}
+		f := newField(c.Name, slices.Index(table.Columns, c.Source))
 		p.payload = append(p.payload, f)
 		if slices.Contains(table.PrimaryKey, c.Source) && !slices.Contains(p.identity, f.column) {
 			p.identity = append(p.identity, f.column)
 		}
 	}
 
+	p.tracked = trackedColumnsOf(table, rule.Track)
 	p.truncatePayload = p.appendTruncatePayload(nil)
 	return p
 }

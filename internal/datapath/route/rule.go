@@ -40,6 +40,7 @@ type Rule struct {
 	KeyFormat string
 
 	Ignore []string // an update that changes only these columns is not published
+	Track  []string // messages report the old and the new value of these columns
 
 	Touches     []TouchRule
 	Unpublished bool // publish only the touches, not the changed row itself

@@ -9,6 +9,7 @@ const (
 	RuleColumns      = "T03"
 	Touches          = "T04"
 	Credentials      = "T05"
+	TrackedColumns   = "T06"
 )
 
 // Kafka.

@@ -302,5 +302,5 @@ func (d *Definition) IsRootTable(table string) bool {
 // NeedsRepairOf reports whether a gap in the store's table leaves the store stale until its repair.
 // The store's own load replaces the initial snapshot, and a pass replaces a routine repair.
 func (d *Definition) NeedsRepairOf(g source.Gap) bool {
-	return g.Kind != source.GapInitial && (d.Queue || !g.Routine())
+	return g.Kind != source.GapInitial && !g.AwaitsTracking() && (d.Queue || !g.Routine())
 }

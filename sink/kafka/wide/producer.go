@@ -101,7 +101,7 @@ func Connect(ctx context.Context, cfg *Config, events Events) (*Producer, error)
 // IsTooLarge reports whether a message is too near the size limit for a Producer.
 func (c *Config) IsTooLarge(m *kafkasync.Message) bool {
 	const otherHeaders = 400
-	size := recordOverhead + otherHeaders + len(m.Key) + len(m.Value) + len(m.Pipeline) + len(m.Table) + len(m.Pos) + len(m.For)
+	size := recordOverhead + otherHeaders + len(m.Key) + len(m.Value) + len(m.Changes) + len(m.Pipeline) + len(m.Table) + len(m.Pos) + len(m.For)
 	for _, h := range m.Extra {
 		size += headerOverhead + len(h.Key) + len(h.Value)
 	}

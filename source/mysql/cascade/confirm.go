@@ -116,10 +116,7 @@ func (t *table) readByKey(ctx context.Context, c *server.Session, candidates []c
 // compare returns the changes that lead from each candidate to the current row with its key. A row
 // that is still as it was needs none: if it was gone meanwhile, the binlog has its insert.
 func (t *table) compare(candidates []candidate, current []row) []source.Change {
-	living := map[rowID]row{}
-	for _, r := range current {
-		living[t.idOf(r)] = r
-	}
+	living := t.byID(current)
 
 	var deletes, others []source.Change
 	known := map[rowID]bool{}   // the keys of the candidates
@@ -154,10 +151,27 @@ func (t *table) compare(candidates []candidate, current []row) []source.Change {
 		}
 	}
 
-	return append(deletes, others...)
+	changes := slices.Concat(deletes, others)
+	if t.isTracked {
+		changes = t.withEffects(changes, candidates, living)
+	}
+
+	published := func(r row) row { return r[:min(len(r), len(t.published.Columns))] }
+	for i := range changes {
+		c := &changes[i]
+		c.Old, c.New = published(c.Old), published(c.New)
+	}
+	return changes
+}
+
+func (t *table) byID(rows []row) map[rowID]row {
+	byID := map[rowID]row{}
+	for _, r := range rows {
+		byID[t.idOf(r)] = r
+	}
+	return byID
 }
 
 func (t *table) change(op kafkasync.Op, old, now row) source.Change {
-	published := func(r row) row { return r[:min(len(r), len(t.published.Columns))] }
-	return source.Change{Table: t.published, Op: op, Old: published(old), New: published(now)}
+	return source.Change{Table: t.published, Op: op, Old: old, New: now}
 }

@@ -22,6 +22,7 @@ type table struct {
 	name      string
 	entry     *entry
 	captured  bool
+	isTracked bool // its rule has track
 	component *component
 
 	// columns are those of a row in this package. They begin with the columns of published.
@@ -84,10 +85,14 @@ func (t *table) chooseColumns(selector source.Selector) {
 	}
 
 	// Stores take a column that a change lacks for changed, so long values need not be kept.
-	short := slicesx.Filter(described.ColumnNames(), func(name string) bool { return !described.Column(name).IsBlob() })
+	tracked := selector.TrackedColumns(t.name)
+	short := slicesx.Filter(described.ColumnNames(), func(name string) bool {
+		return !described.Column(name).IsBlob() || slices.Contains(tracked, name)
+	})
+	t.isTracked = len(tracked) > 0
 
 	t.published = &source.Table{Name: t.name, PrimaryKey: primary}
-	t.published.Columns, t.published.Optional = source.AppendColumnsReadByStores(selector, t.name, wanted, short)
+	t.published.Columns, t.published.Optional = source.AppendOptionalColumns(selector, t.name, wanted, short)
 	for _, name := range t.published.Columns {
 		c := described.Column(name)
 		t.columns = append(t.columns, *c)

@@ -55,7 +55,10 @@ func (t *table) changesOf(old, now row, number uint64) (changes []parentChange) 
 type candidate struct {
 	table *table
 	row   row
-	isNew bool // the cascade has given the row this key
+	next  row // what the cascade has made of it; nil for a delete, and if isResult
+
+	isResult bool // it is the next of another candidate
+	isNew    bool // the cascade has given the row this key
 }
 
 // oldRows is a view from before the changes that are traced.
@@ -194,8 +197,8 @@ func (r *replay) follow(c parentChange) error {
 // apply notes what a change does to one child, and returns the child's new row, or nil.
 func (r *replay) apply(c parentChange, old row) (now row) {
 	child := c.child
-	r.candidates = append(r.candidates, candidate{table: child, row: old})
 	if c.deletesChildren() {
+		r.candidates = append(r.candidates, candidate{table: child, row: old})
 		return nil
 	}
 
@@ -211,7 +214,9 @@ func (r *replay) apply(c parentChange, old row) (now row) {
 	}
 
 	r.derived.add(child, version{now, c.number})
-	r.candidates = append(r.candidates, candidate{table: child, row: now, isNew: child.idOf(now) != child.idOf(old)})
+	r.candidates = append(r.candidates,
+		candidate{table: child, row: old, next: now},
+		candidate{table: child, row: now, isResult: true, isNew: child.idOf(now) != child.idOf(old)})
 	return now
 }
 

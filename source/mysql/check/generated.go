@@ -7,18 +7,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source/findings"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // checkGeneratedColumns reports the generated columns among those that a table's rule needs.
-// MariaDB 11.8.9 omits them from updates and deletes, stored or virtual, even with full row images.
 func (c *tableChecker) checkGeneratedColumns(t *catalog.Table, wanted []string) {
-	if !c.dialer.MariaDB || !c.server.VersionAtLeast(11, 8) {
-		return
-	}
-
 	generated := slicesx.Filter(wanted, func(name string) bool {
 		column := t.Column(name)
-		return column != nil && column.Expression != "" && !strings.HasPrefix(column.Expression, "ROW ") // of system versioning
+		return column != nil && omitsGeneratedColumn(c.server.Facts, column)
 	})
 
 	const what = "MariaDB %s leaves the generated column %s of %s out of updates and deletes in the binlog"
@@ -38,4 +34,11 @@ func (c *tableChecker) checkGeneratedColumns(t *catalog.Table, wanted []string) 
 		c.Warnf(finding.RowImage, "the messages of updates and deletes lack the column",
 			fix+", or let consumers load the row", what, version, strings.Join(generated, ", "), findings.Table(t.FullName))
 	}
+}
+
+// omitsGeneratedColumn reports whether updates and deletes lack a column because it is generated.
+// MariaDB 11.8.9 omits such columns, stored or virtual, even with full row images.
+func omitsGeneratedColumn(f server.Facts, c *catalog.Column) bool {
+	isGenerated := c.Expression != "" && !strings.HasPrefix(c.Expression, "ROW ") // of system versioning
+	return isGenerated && strings.Contains(f.Version, "MariaDB") && f.VersionAtLeast(11, 8)
 }

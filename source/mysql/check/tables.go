@@ -137,6 +137,7 @@ func (c *tableChecker) checkTables() {
 		}
 
 		c.checkColumns(t)
+		c.checkTrackedColumns(t)
 	}
 
 	c.Okf(finding.TableEngine, "the tables are transactional")
@@ -200,7 +201,7 @@ func (c *tableChecker) consequenceOfUnpublishableTable(t *catalog.Table, fixable
 
 // checkColumnDecodable checks that the values of a column can be decoded from the binlog.
 func (c *tableChecker) checkColumnDecodable(t *catalog.Table, column *catalog.Column) {
-	if column != nil && !column.IsEnumOrSet() && strings.Contains(column.Type, "COMPRESSED") {
+	if column != nil && isCompressed(column) {
 		c.Errorf(finding.CompressedColumns, c.consequenceOfUnpublishableTable(t, true),
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 				t.QuotedName, server.QuoteName(column.Name), strings.TrimSpace(stripCompressedComment(column.Type))),
@@ -288,7 +289,7 @@ func (c *tableChecker) checkRowImages() {
 			if column.DataType == "json" {
 				json = append(json, name)
 			}
-			if !slices.Contains(t.Key(), name) && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB") && column.IsBlob()) {
+			if rowImageOmits(c.server.Facts, t, column) {
 				lacks = append(lacks, name)
 			}
 		}
@@ -335,6 +336,12 @@ func (c *tableChecker) checkRowImages() {
 
 	c.Okf(finding.RowImage, "the binlog contains the columns that the rules require")
 	c.Okf(finding.PartialJSON, "the binlog contains whole column values, not partial JSON updates")
+}
+
+// rowImageOmits reports whether binlog_row_image can leave a column out of a row.
+func rowImageOmits(f server.Facts, t *catalog.Table, column *catalog.Column) bool {
+	const variable = "binlog_row_image"
+	return !slices.Contains(t.Key(), column.Name) && (f.VariableIs(variable, "MINIMAL") || f.VariableIs(variable, "NOBLOB") && column.IsBlob())
 }
 
 // warnOfMissingOldValues warns if the binlog omits the old value of a column that a table rule

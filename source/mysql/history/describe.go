@@ -207,7 +207,7 @@ func (t *Tables) columnsOfMessages(table string, columns, primaryKey []string) [
 	if err != nil {
 		return t.Selector.IdentifyingColumns(table, primaryKey) // the decoder reports the error
 	}
-	return wanted
+	return slicesx.Distinct(slices.Concat(wanted, t.Selector.TrackedColumns(table)))
 }
 
 // complete gives some columns the character sets and labels of their namesakes in the catalog.

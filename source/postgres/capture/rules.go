@@ -193,26 +193,34 @@ func (pb *Publisher) CheckPublicationFilters(p *Publication, t *catalog.Table) (
 	if len(hidden) == 0 {
 		return found
 	}
+	return append(found, p.omittedColumnsProblem(t, hidden, "key and payload", "the table's messages lack part of their key or payload"))
+}
+
+// omittedColumnsProblem returns the problem of columns that the server would not send, although
+// some settings of the table's rule name them.
+func (p *Publication) omittedColumnsProblem(t *catalog.Table, hidden []string, settings, risk string) Problem {
+	m := p.member(t.OID)
+	unfilter := removePublicationFiltersSQL(p.Name, t)
 
 	columns := strings.Join(hidden, ", ")
 	fault := new(kafkasync.Fault{
 		Class: kafkasync.Wait, Kind: faultkind.FilteredColumns,
 		What: fmt.Sprintf("publication %s omits required columns of %s (%s)", p.Name, t.Name, columns),
-		Risk: "the table's messages lack part of their key or payload", SQL: unfilter,
+		Risk: risk, SQL: unfilter,
 	}).WithFix(step.SQL(unfilter))
 	if m != nil && m.Columns != nil {
-		return append(found, Problem{finding.PublicationFilters, fault})
+		return Problem{finding.PublicationFilters, fault}
 	}
 
 	// There is no column list, so the omitted columns must be generated columns.
 	fault.Kind = faultkind.GeneratedColumns
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
-	fault.Fix = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", quote.Names(hidden), quote.Name(t.Name))
+	fault.Fix = fmt.Sprintf("remove %s from the %s settings in the rule for %s", quote.Names(hidden), settings, quote.Name(t.Name))
 	fault.SQL = ""
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a catalog.Column) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
 		fault.WithFix(step.SQL(PublishGeneratedColumnsSQL(p.Name)))
 	}
-	return append(found, Problem{finding.WALColumns, fault})
+	return Problem{finding.WALColumns, fault}
 }
 
 // requiredColumns returns the columns that the publication must send: the columns in the table's

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/jackc/pgx/v5/pgtype"
+
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/step"
@@ -81,12 +83,46 @@ func (r *Relation) AdviseLoggingFullOldRows(option string) faults.Fix {
 }
 
 // AdviseIndexInsteadOfFull returns a remark for the advice to set REPLICA IDENTITY FULL. It holds
-// the statements that add only the given columns to the replica identity. It returns "" if no index
-// can do that, and for a partitioned table, whose future partitions would each need the statements.
+// the statements of identityIndexStatements, and is "" if there are none.
 func (t *Table) AdviseIndexInsteadOfFull(columns []string) string {
+	statements := t.identityIndexStatements(columns)
+	if len(statements) == 0 {
+		return ""
+	}
+	return ", and prevents REPACK (CONCURRENTLY) on Postgres 19; an index avoids both: " + strings.Join(statements, " ")
+}
+
+// AdviseIdentityIndex returns the statements of identityIndexStatements, or the zero Fix. It
+// creates no index on a type whose values are often too large for one.
+func (t *Table) AdviseIdentityIndex(columns []string) faults.Fix {
+	statements := t.identityIndexStatements(columns)
+	if len(statements) < 2 {
+		return faults.SQLFix(server.JoinStatements(statements), "")
+	}
+
+	added := slicesx.Filter(t.Columns, func(a Column) bool { return slices.Contains(columns, a.Name) && !t.InReplicaIdentity(a.Name) })
+	if !slicesx.All(added, Column.suitsIndex) {
+		return faults.Fix{}
+	}
+	return faults.SQLFix(server.JoinStatements(statements), " -- an index refuses values above 2,700 bytes; for those, use REPLICA IDENTITY FULL")
+}
+
+func (a Column) suitsIndex() bool {
+	switch a.TypeOID {
+	case pgtype.BoolOID, pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID, pgtype.NumericOID, pgtype.Float4OID, pgtype.Float8OID,
+		pgtype.TextOID, pgtype.VarcharOID, pgtype.BPCharOID, pgtype.UUIDOID, pgtype.DateOID, pgtype.TimestampOID, pgtype.TimestamptzOID:
+		return true
+	}
+	return a.IsEnum
+}
+
+// identityIndexStatements returns the statements that add only the given columns to the replica
+// identity. It returns nil if no index can do that, and for a partitioned table, whose future
+// partitions would each need the statements.
+func (t *Table) identityIndexStatements(columns []string) []string {
 	current := t.ReplicaIdentityIndex()
 	if current == nil || t.Kind == 'p' {
-		return ""
+		return nil
 	}
 
 	columns = slices.Concat(current.Columns, slicesx.Without(columns, current.Columns...))
@@ -94,15 +130,16 @@ func (t *Table) AdviseIndexInsteadOfFull(columns []string) string {
 		return a.NotNull && a.Generated == 0 && slices.Contains(columns, a.Name)
 	})
 	if len(eligible) < len(columns) {
-		return ""
+		return nil
 	}
 
-	statements := t.adviseReplicaIdentityIndex(columns).SQL
-	if statements == "" {
-		name := server.QuoteName(t.Rel + "_" + strings.Join(columns, "_") + "_key")
-		statements = fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY %s ON %s (%s); ALTER TABLE %[2]s REPLICA IDENTITY USING INDEX %[1]s;",
-			name, t.QuotedName(), server.QuoteNames(columns))
+	if existing := t.adviseReplicaIdentityIndex(columns).SQL; existing != "" {
+		return []string{existing}
 	}
 
-	return ", and prevents REPACK (CONCURRENTLY) on Postgres 19; an index avoids both: " + statements
+	name := server.QuoteName(t.Rel + "_" + strings.Join(columns, "_") + "_key")
+	return []string{
+		fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY %s ON %s (%s);", name, t.QuotedName(), server.QuoteNames(columns)),
+		fmt.Sprintf("ALTER TABLE %s REPLICA IDENTITY USING INDEX %s;", t.QuotedName(), name),
+	}
 }

@@ -306,7 +306,7 @@ func parseAttgenerated(generated string) byte {
 const JoinUnvalidated = ` LEFT JOIN pg_constraint nn ON nn.conrelid = a.attrelid AND nn.contype = 'n' AND NOT nn.convalidated AND nn.conkey[1] = a.attnum`
 
 const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, atttypmod), attnotnull AND nn.oid IS NULL, attgenerated::text, attcollation,
-		coalesce(NOT collisdeterministic, false), coalesce(nn.conname::text, '')
+		coalesce(NOT collisdeterministic, false), coalesce(nn.conname::text, ''), atttypid IN (SELECT enumtypid FROM pg_enum)
 	FROM pg_attribute a LEFT JOIN pg_collation c ON c.oid = attcollation` + JoinUnvalidated + `
 	WHERE attrelid = ANY($1::oid[]) AND attnum > 0 AND NOT attisdropped
 	ORDER BY attrelid, attnum`
@@ -318,7 +318,7 @@ func queryColumns(ctx context.Context, conn *pgx.Conn, oids ...uint32) (map[uint
 	var oid uint32
 	var a Column
 	var generated string
-	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated}
+	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated, &a.IsEnum}
 
 	_, err := pgx.ForEachRow(rows, into, func() error {
 		a.Generated = parseAttgenerated(generated)

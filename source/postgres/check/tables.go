@@ -71,6 +71,7 @@ func checkTables(c *checker) {
 		checkForeignPartitions(c, t)
 		checkKeyNotNull(c, t)
 		checkTouchColumnsHaveOldValues(c, t)
+		checkTrackedColumns(c, t)
 		checkIgnoredColumnsHaveOldValues(c, t)
 		checkTouchFilterHasOldRow(c, t)
 		checkPartitionedTableHasKey(c, t)
@@ -175,6 +176,18 @@ func checkTouchColumnsHaveOldValues(c *checker, t *catalog.Table) {
 				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", findings.Table(h.Name), strings.Join(missing, ", "))
 		}
 	}
+}
+
+// checkTrackedColumns checks that the WAL shows each change of the columns under `track`.
+func checkTrackedColumns(c *checker, t *catalog.Table) {
+	if len(c.sel.TrackedColumns(t.Name)) == 0 {
+		return
+	}
+
+	if fault := c.publisher.TrackingFault(c.pub, t); fault != nil {
+		c.reportTableFault(finding.TrackedColumns, t, fault)
+	}
+	c.Okf(finding.TrackedColumns, "the WAL contains the old values of the tracked columns")
 }
 
 // checkIgnoredColumnsHaveOldValues checks that the WAL contains the full old row, which the

@@ -19,11 +19,29 @@ func (rel *relation) decodeOldRow(b *source.Batch, r *reader, kind byte) ([]sour
 	}
 
 	for i := range row {
-		if row[i].Kind == source.Null && (kind != 'O' || slices.Contains(rel.defaulted, i)) {
+		if row[i].Kind != source.Null {
+			continue
+		}
+
+		if isLogged := kind == 'O' || slices.Contains(rel.trackedInFull, i); !isLogged || slices.Contains(rel.defaulted, i) {
 			row[i] = source.Value{}
 		}
 	}
 	return row, nil
+}
+
+// findUnloggedTrackedColumns sets Table.OldUnlogged and rel.trackedInFull. The kind of a tuple
+// follows the partitioned table, so one of kind K can hold the whole row of a partition.
+func (d *Decoder) findUnloggedTrackedColumns(rel *relation) {
+	rel.trackedInFull = nil
+
+	for _, name := range d.Selector.TrackedColumns(rel.table.Name) {
+		if d.relations.walLacksOldValues(rel, []string{name}) {
+			rel.table.OldUnlogged = append(rel.table.OldUnlogged, name)
+		} else {
+			rel.trackedInFull = append(rel.trackedInFull, slices.Index(rel.table.Columns, name))
+		}
+	}
 }
 
 // findDefaultedColumns sets rel.defaulted. A change from such a default to NULL looks like no

@@ -49,6 +49,9 @@ type relation struct {
 	// defaulted holds the indexes in a decoded row whose old NULL proves nothing: see
 	// Decoder.DefaultedColumns.
 	defaulted []int
+	// trackedInFull holds the indexes in a decoded row of the tracked columns that the replica
+	// identity has. Their old NULL is a value, whatever the kind of the tuple.
+	trackedInFull []int
 }
 
 // relationsByOID holds the tables and partitions that the server has described.
@@ -155,12 +158,18 @@ func (rel *relation) addPartitions(sel source.Selector, partitions []uint32) {
 
 		rel.partitions = append(rel.partitions, oid)
 		rel.oldKeysVerified = false
-		if rel.table != nil && len(sel.ColumnsReferencingParents(rel.table.Name))+len(rel.columnsReadByStoreQueries(sel)) > 0 {
+		if rel.table != nil && rel.needsOldValues(sel) {
 			// Apply the table rules again. Each partition has its own replica identity, so a new
 			// partition can change which old values the WAL lacks.
 			rel.resolved = false
 		}
 	}
+}
+
+// needsOldValues reports whether old values matter beyond those of the key.
+func (rel *relation) needsOldValues(sel source.Selector) bool {
+	name := rel.table.Name
+	return len(sel.ColumnsReferencingParents(name))+len(sel.TrackedColumns(name))+len(rel.columnsReadByStoreQueries(sel)) > 0
 }
 
 // isStillSkipped reports whether applyCaptureRules has decided to skip the relation's rows,
@@ -192,7 +201,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 		return fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
 
-	wanted, optional := source.AppendColumnsReadByStores(d.Selector, name, wanted, columns, m.uniqueColumns()...)
+	wanted, optional := source.AppendOptionalColumns(d.Selector, name, wanted, columns, m.uniqueColumns()...)
 	rel.columns = slices.Clone(m.columns) // another name may need other columns
 	rel.last = -1
 	types := make([]source.Type, len(wanted))
@@ -221,6 +230,7 @@ func (d *Decoder) chooseColumnsToDecode(ctx context.Context, rel *relation, name
 		rel.table.Identity = unique
 	}
 
+	d.findUnloggedTrackedColumns(rel)
 	if err := d.findDefaultedColumns(ctx, rel); err != nil {
 		return fmt.Errorf("inspecting the defaults of %s: %w", name, err)
 	}

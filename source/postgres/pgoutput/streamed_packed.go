@@ -166,7 +166,7 @@ func (d *Decoder) chooseColumnsToBuffer(m *relationMessage) *bufferedColumns {
 		identity = d.Catalog.NewestMatchingPrimaryKey(m.oid, m.hasColumns)
 	}
 	wanted, err := d.Selector.WantedColumns(m.tableName, columns, identity)
-	wanted, _ = source.AppendColumnsReadByStores(d.Selector, m.tableName, wanted, columns, m.uniqueColumns()...)
+	wanted, _ = source.AppendOptionalColumns(d.Selector, m.tableName, wanted, columns, m.uniqueColumns()...)
 
 	for i, name := range columns {
 		if err != nil || len(identity) == 0 || slices.Contains(wanted, name) {
