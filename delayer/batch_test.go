@@ -13,8 +13,8 @@ import (
 
 // partitionOf builds a partition from message descriptions. Each is "row seq" followed by optional
 // words: a payload, "wall" (preceded by a truncate), "gone" (tombstone), "orders" or "crm" (another
-// table or pipeline), "r" (backfill message), "one" (addressed to a single consumer), "routine" or
-// "created" (CreateTime timestamp). "/" ends a chunk.
+// table or pipeline), "r" (backfill message), "one" (addressed to a single consumer), "routine",
+// "tracked" or "created" (CreateTime timestamp). "/" ends a chunk.
 func partitionOf(texts ...string) *partition {
 	p := &partition{chunks: []*messageChunk{{}}}
 	for i, text := range texts {
@@ -53,6 +53,8 @@ func partitionOf(texts ...string) *partition {
 				h.For = "indexer"
 			case word == "routine":
 				h.Routine = true
+			case word == "tracked":
+				h.Changes = []byte(`{"state":["open","paid"]}`)
 			case word == "created":
 				h.isLogAppendTime = false
 			default:
@@ -101,6 +103,7 @@ func TestBatch_DeduplicatesOnlyMessagesOfSameRow(t *testing.T) {
 		{"a message for one consumer", []string{"a 1", "a 2 one", "a 3 one"}, []int64{1, 2, 3}},
 		{"a message for one consumer between others", []string{"a 1", "a 2 one", "a 3"}, []int64{2, 3}},
 		{"a routine message", []string{"a 1", "a 2 routine", "a 3 routine"}, []int64{1, 2, 3}},
+		{"tracked changes", []string{"a 1", "a 2 tracked", "a 3 tracked", "a 4", "a 5"}, []int64{1, 2, 3, 5}},
 		{"tombstones", []string{"a 2 gone", "a 3 gone", "a 4"}, []int64{2, 3, 4}},
 		{"a wall", []string{"a 1", "a 2", "a 3 wall", "a 4"}, []int64{2, 4}},
 		{"a wall at another row", []string{"a 1", "b 2 wall", "a 3"}, []int64{1, 2, 3}},

@@ -45,6 +45,8 @@ func messages() []kafkasync.Message {
 			m.Op, m.Pos, m.For, m.Sweep = kafkasync.Refreshed, "", "indexer", 1763721000240000
 		}),
 		with(func(m *kafkasync.Message) { m.Key = []byte("two\nlines\x1b[2J") }),
+		with(func(m *kafkasync.Message) { m.Changes = []byte(`{"state":["open","paid"]}`) }),
+		with(func(m *kafkasync.Message) { m.Changes = []byte("not JSON\n") }),
 		// a record of another program
 		{Topic: "products", Offset: 7, Value: []byte("not JSON\x00\xff")},
 		{Topic: "products", Offset: 8, Key: []byte(""), Value: []byte("")},

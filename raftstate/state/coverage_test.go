@@ -115,6 +115,18 @@ func TestAddGaps_GapAboveLimitKeepsItsGuard(t *testing.T) {
 	}
 }
 
+// Nothing would ever end the joined gap.
+func TestAddGaps_GapAboveLimitKeepsAnEnd(t *testing.T) {
+	gaps := []source.Gap{gap("t", "0", "1"), {Table: "t", From: "1", Kind: source.GapUntracked}}
+	for i := range maxGaps - 1 {
+		gaps = addGaps(gaps, gap("t", fmt.Sprint(i+1), fmt.Sprint(i+2)))
+	}
+
+	if want := gap("t", "0", "1"); gaps[0] != want || len(gaps) != maxGaps {
+		t.Errorf("got %+v as the oldest of %d, want %+v", gaps[0], len(gaps), want)
+	}
+}
+
 // insertGap adds one gap as earlier releases did, before addGaps accepted several. Their logs are
 // replayed, so the results must match.
 func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {

@@ -28,6 +28,9 @@ func TestPublish_ContinuesBehindOversizedMessages(t *testing.T) {
 	for i := range msgs {
 		if size, isOversized := oversized[msgs[i].Seq]; isOversized {
 			msgs[i].Value = randomBytes(byte(i), size)
+			if msgs[i].Seq == 30 { // its header is what makes it too large
+				msgs[i].Value, msgs[i].Changes = msgs[i].Value[:8], msgs[i].Value[8:]
+			}
 		} else {
 			want = append(want, msgs[i].Seq)
 		}

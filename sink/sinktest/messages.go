@@ -37,7 +37,7 @@ func FormatMessage(m kafkasync.Message) string {
 		}
 		return fmt.Sprintf("%q", b)
 	}
-	return fmt.Sprintf("%s[%d]@%d key=%s value=%s op=%s pipeline=%s table=%s seq=%d ts=%d pos=%s xid=%d delay=%s delayed=%s",
+	return fmt.Sprintf("%s[%d]@%d key=%s value=%s op=%s pipeline=%s table=%s seq=%d ts=%d pos=%s xid=%d delay=%s delayed=%s changes=%s",
 		m.Topic, m.Partition, m.Offset, text(m.Key), text(m.Value), m.Op, m.Pipeline, m.Table, m.Seq,
-		m.Committed.UnixMilli(), m.Pos, m.Xid, m.Delay, m.Delayed)
+		m.Committed.UnixMilli(), m.Pos, m.Xid, m.Delay, m.Delayed, text(m.Changes))
 }

@@ -73,6 +73,10 @@ func testPublishedMessagesAreDurable(t *testing.T, h Harness) {
 	s := h.Open(t)
 
 	want := Messages(topic, 1, 100)
+	for i := 1; i < 10; i++ { // the rows of one transaction, each with its own changes
+		want[i].Committed = want[0].Committed
+		want[i].Changes = fmt.Appendf(nil, `{"n":[null,%d]}`, i/2)
+	}
 	mustPublish(t, s, want)
 	closeSink(t, s)
 

@@ -57,6 +57,7 @@ type rules struct {
 	refresh time.Duration
 	touches []string // columns by which every table touches others
 	ignored []string // columns whose changes alone are ignored
+	tracked []string
 	changed []string // columns that the touches of every table name under changed
 	where   []string // conditions by which every table is touched
 
@@ -72,6 +73,8 @@ func (r rules) TouchWhereClauses(string) []string { return r.where }
 func (r rules) ColumnsReferencingParents(string) []string { return r.touches }
 
 func (r rules) IgnoredColumns(string, []string) []string { return r.ignored }
+
+func (r rules) TrackedColumns(string) []string { return r.tracked }
 
 func (r rules) PeriodicBackfillInterval(string) time.Duration { return r.refresh }
 
@@ -715,6 +718,16 @@ func TestCheck_SuggestedSQLCorrectsServerSetting(t *testing.T) {
 				name: "minimal rows with ignored columns", cause: "SET GLOBAL binlog_row_image = MINIMAL",
 				rules:    func(p *checkTarget) { p.rules.ignored = []string{"name"} },
 				severity: warns, id: "M05", what: "changed only the ignored columns (name)",
+			},
+			{
+				name: "minimal rows without a tracked column", cause: "SET GLOBAL binlog_row_image = MINIMAL",
+				rules:    func(p *checkTarget) { p.rules.tracked = []string{"name"} },
+				severity: fails, id: "T06", what: "tracked column name",
+			},
+			{
+				name: "partial updates of a tracked column", only: mysql.MySQL, cause: "SET GLOBAL binlog_row_value_options = PARTIAL_JSON",
+				rules:    func(p *checkTarget) { p.rules.tracked = []string{"extra"} },
+				severity: fails, id: "T06", what: "tracked column extra",
 			},
 			{
 				name: "rows without large columns", cause: "SET GLOBAL binlog_row_image = NOBLOB",

@@ -42,7 +42,8 @@ type rules struct {
 	match   []string // tables that rules name in full
 	touches []string // columns by which every table touches others
 	ignored []string // columns whose changes alone are ignored
-	reread  string   // a table whose rows are published again that have not changed
+	tracked []string
+	reread  string // a table whose rows are published again that have not changed
 
 	compared   []string // columns that the touches of every table name under changed
 	conditions []string // by which every table is touched
@@ -81,6 +82,8 @@ func (r rules) RepublishesUnchangedRows(table string) bool { return table == r.r
 func (r rules) ColumnsReferencingParents(string) []string { return r.touches }
 
 func (r rules) IgnoredColumns(string, []string) []string { return r.ignored }
+
+func (r rules) TrackedColumns(string) []string { return r.tracked }
 
 func (r rules) Captures(table string) bool {
 	_, ok := r.payload[table]

@@ -60,6 +60,12 @@ func workloads(t testing.TB) map[string]func() (*route.Router, []source.Change) 
 				return change(variants, kafkasync.Updated, r, r)
 			})
 		},
+		"two tracked columns": func() (*route.Router, []source.Change) {
+			tracked := table("orders", "id", "id", "slug", "state")
+			return router(t, trackingRule), fill(func(i int) *source.Change {
+				return change(tracked, kafkasync.Updated, row(id(i), text("blue-chair"), text("paid")), row(id(i), text("red-chair"), text("open")))
+			})
+		},
 		"deletes with tombstones": func() (*route.Router, []source.Change) {
 			return router(t, route.Rule{Match: "public.*", Tombstones: true}), fill(func(i int) *source.Change {
 				return change(products, kafkasync.Deleted, nil, row(id(i)))
