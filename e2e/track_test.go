@@ -127,7 +127,7 @@ func TestTrack_ReportsEachChangeOrResendsOnce(t *testing.T) {
 			db.exec("UPDATE orders SET path = 'c', state = 'open'")
 			s.awaitUntrackedGap(t, `the tracked column "slug" is not in the WAL or binlog`)
 			s.wantCheckFailure(t, "orders has no column slug")
-			checkContains(t, "consume", s.mustRun(t, "consume", topic.name, "--from-beginning", "--until", "0s"), `changes {"state":["done","open"]}`)
+			checkContains(t, "consume", s.mustRun(t, "consume", topic.name, "--from-beginning", "--until", "now"), `changes {"state":["done","open"]}`)
 		})
 	}
 }
