@@ -77,6 +77,11 @@ type Message struct {
 	// JSON: {"state":["open","paid"]}. It is nil if there is nothing to report, which never means
 	// that the message can be skipped. A message with Changes is never merged with another.
 	Changes []byte
+	// Ordinal tells equal changes of one row in one transaction apart. It is 0 in the first.
+	Ordinal uint32
+	// MergedDelay is set if the Go library has merged this message with its delay message, whose
+	// version it then has.
+	MergedDelay bool
 
 	// Extra holds the headers that this release does not know, which a newer release may have
 	// written. They follow the known headers. Code that republishes a message must keep them.
@@ -133,6 +138,12 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 	if m.Changes != nil {
 		add("changes", append(buf, m.Changes...))
 	}
+	if m.Ordinal != 0 {
+		add("ordinal", strconv.AppendUint(buf, uint64(m.Ordinal), 10))
+	}
+	if m.MergedDelay {
+		add("merged-delay", append(buf, '1'))
+	}
 
 	add("seq", strconv.AppendInt(buf, m.Seq, 10))
 	return append(dst, m.Extra...), buf
@@ -156,9 +167,11 @@ func (m *Message) SetHeader(key string, value []byte) error {
 		m.Dropped = true
 	case "changes":
 		m.Changes = bytes.Clone(value)
+	case "merged-delay":
+		m.MergedDelay = true
 	case "for":
 		m.For = string(value)
-	case "seq", "ts", "delay", "delayed", "sweep", "xid", "routine":
+	case "seq", "ts", "delay", "delayed", "sweep", "xid", "routine", "ordinal":
 		return m.setNumericHeader(key, value)
 	}
 	return nil
@@ -180,7 +193,7 @@ func (m *Message) setNumericHeader(key string, value []byte) error {
 	switch key {
 	case "delay", "delayed":
 		maxValue = math.MaxInt64 / int64(time.Millisecond)
-	case "xid":
+	case "xid", "ordinal":
 		maxValue = math.MaxUint32
 	case "routine":
 		maxValue = 1
@@ -200,6 +213,8 @@ func (m *Message) setNumericHeader(key string, value []byte) error {
 		m.Routine = n == 1
 	case "xid":
 		m.Xid = uint32(n)
+	case "ordinal":
+		m.Ordinal = uint32(n)
 	case "ts":
 		m.Committed = time.UnixMilli(n).UTC()
 	case "delay":

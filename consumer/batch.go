@@ -3,7 +3,6 @@ package consumer
 import (
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
@@ -54,6 +53,8 @@ func (b *batch) add(d *decoder, r *group.Record) {
 	case err != nil:
 		err = fmt.Errorf("reading the record at offset %d of partition %d of topic %s: %w", r.Offset, d.partition, d.topic, err)
 		b.undecodable = append(b.undecodable, undecodable{m, d.copyHeaders(r), err})
+	case d.onlyChanges && m.Changes == nil && m.Op != kafkasync.Truncated && m.Sweep == 0:
+	case d.skipDelayed && m.Delayed > 0:
 	default:
 		b.pending = append(b.pending, m)
 	}
@@ -90,67 +91,17 @@ func (b *batch) oldestOffset(m *kafkasync.Message) int64 {
 
 // Version returns the version number to save with the row that m is about, so that an old write
 // cannot replace a newer one. The version increases with every change of the row. The
-// delay message has a higher version than the original.
+// delay message has a higher version than the original. A merged message has the highest version of
+// those that it replaces.
 //
 // The application's data store must reject a version strictly lower than the saved one, and must
 // keep a deleted row's version for longer than a process can be paused. Versions are comparable
 // only within one pipeline.
 func Version(m *kafkasync.Message) int64 {
-	if m.Delayed > 0 {
+	if m.Delayed > 0 || m.MergedDelay {
 		return 2*m.Seq + 1
 	}
 	return 2 * m.Seq
-}
-
-// deduplicateByRow keeps only the message with the highest version for each row, without reordering
-// messages. A dropped message may have marked the end of a backfill with a nonzero Sweep field, so
-// the kept message takes the larger Sweep of the two.
-//
-// Tombstones and truncates are always kept, and messages on different sides of a truncate are never
-// merged.
-func (b *batch) deduplicateByRow(rows *group.MessageIndexByRow) {
-	rows.Reset()
-	messages := b.pending
-	for i := range messages {
-		newer := &messages[i]
-		if newer.Op == kafkasync.Truncated {
-			rows.IgnoreEarlierMessages()
-			continue
-		}
-
-		at, found := rows.Find(messages, newer)
-		if !found {
-			rows.SetNewestIndex(i)
-			continue
-		}
-
-		older := &messages[at]
-		if Version(older) > Version(newer) {
-			older, newer = newer, older
-		} else {
-			rows.SetNewestIndex(i)
-			// A touch or backfill message has no commit, but the handler must still wait for the
-			// change that it replaces.
-			if newer.Pos == "" && older.Pos != "" && newer.Delayed == 0 && older.Delayed == 0 {
-				newer.Pos = positionAfter(messages[:i], older.Pos)
-				newer.Xid = older.Xid
-			}
-		}
-
-		newer.Sweep = max(newer.Sweep, older.Sweep)
-		newer.Routine = newer.Routine && older.Routine // a handler may skip routine messages
-		older.Topic = ""                               // marks it for removal below
-
-		if b.mergedFrom == nil {
-			b.mergedFrom = map[int64]int64{}
-		}
-		b.mergedFrom[newer.Offset] = min(b.oldestOffset(newer), b.oldestOffset(older))
-		delete(b.mergedFrom, older.Offset)
-	}
-
-	if b.mergedFrom != nil {
-		b.pending = slices.DeleteFunc(messages, func(m kafkasync.Message) bool { return m.Topic == "" })
-	}
 }
 
 // decoder turns a partition's records into messages that do not alias the records' memory.
@@ -162,6 +113,9 @@ type decoder struct {
 	consumer    string // Config.Name
 	skipForeign bool   // Config.SkipForeign
 	skipRoutine bool   // see Config.WithoutRoutineRepairs
+	skipChanges bool   // a Sync has no use for them, and they would keep its messages from merging
+	onlyChanges bool   // and truncates and sweeps; no other message should wait for a failed change
+	skipDelayed bool   // see OnChange.Delayed
 	arena       []byte // unused remainder of the block that copy allocates from
 }
 
@@ -178,6 +132,11 @@ func (d *decoder) decodeMessage(r *group.Record) (kafkasync.Message, error) {
 	err := d.DecodeHeaders(&m, r.Headers, func(name string, value []byte) {
 		m.Extra = append(m.Extra, kafkasync.Header{Key: name, Value: d.copy(value)})
 	})
+
+	if d.skipChanges {
+		m.Changes = nil
+		m.Ordinal = 0
+	}
 	return m, err
 }
 

@@ -41,6 +41,7 @@ type Config struct {
 	// available message. It also applies after Kafka has expired the offsets of an idle group, so
 	// the consumer logs a warning if it starts after messages that it may have needed. If a Sync
 	// starts at Earliest in a topic that has lost its beginning, kafkasync resends all rows to it.
+	// OnChange has no default, because a new group would repeat the effects of all messages.
 	Start Start
 	// OnGap is called when messages were deleted before this group read them. If it returns nil,
 	// the consumer resumes at the earliest available message; an error ends Run. OnGap may refresh
@@ -52,7 +53,8 @@ type Config struct {
 	// Without OnGap, a Sync resumes at the earliest message, and kafkasync resends all rows to its
 	// group. With any other handler, a gap caused by the topic's retention ends Run with an error
 	// that describes the gap. If the topic was recreated or lost its latest messages, kafkasync
-	// resends all rows, and every consumer resumes at the earliest message.
+	// resends all rows, and every consumer resumes at the earliest message. OnChange has its own
+	// callback instead.
 	OnGap func(context.Context, Gap) error
 	// LoadOffset makes the application's own database the source of offsets, for effects that must
 	// not be repeated. It returns what the handler has stored for a partition (see Checkpoint). If
@@ -138,12 +140,15 @@ func (c Config) ForStore(groupPrefix string) Config {
 
 // Start is where a consumer group without committed offsets begins.
 type Start struct {
-	latest bool
-	at     time.Time
+	earliest bool // by choice, and not by default
+	latest   bool
+	at       time.Time
 }
 
+func (s Start) isEarliest() bool { return !s.latest && s.at.IsZero() }
+
 // Earliest begins with the oldest available message.
-func Earliest() Start { return Start{} }
+func Earliest() Start { return Start{earliest: true} }
 
 // Latest makes a new consumer group skip the messages that already exist when it first runs.
 func Latest() Start { return Start{latest: true} }
@@ -151,12 +156,17 @@ func Latest() Start { return Start{latest: true} }
 // At begins with the first message that was published at t or later.
 func At(t time.Time) Start { return Start{at: t} }
 
-// Gap describes messages of a partition that were deleted before the consumer read them.
+// Gap describes messages of a partition that were deleted before the consumer read them. For
+// OnChange, it also describes changes of a table that had no messages.
 type Gap struct {
 	Topic     string
 	Partition int32
 	From, To  int64  // the lost offsets [From, To); equal if the count is unknown
 	Cause     string // what happened
+
+	// Only OnChange.Gap gets these fields.
+	Table     string
+	Truncated bool // all rows of Table were deleted; nothing else was missed
 }
 
 // messageOverheadBytes is a message's memory overhead in bytes, excluding its key, value and

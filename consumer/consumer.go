@@ -134,6 +134,9 @@ func (c *Consumer) Run(ctx context.Context, h Handler) (err error) {
 
 	c.missing = nil
 	r := newRun(c, h)
+	if err := r.validateForOnChange(); err != nil {
+		return err
+	}
 
 	var tails sync.WaitGroup
 	defer tails.Wait()
@@ -180,6 +183,10 @@ func newRun(c *Consumer, h Handler) *run {
 		workerExits: make(chan *partition, 16),
 		returned:    make(chan struct{}),
 		lingering:   map[rdkafka.PartitionKey]*partition{},
+	}
+
+	if r.traits.isOnChange() {
+		r.openRows = deadletter.NewSetOfChanges(c.cfg.DeadLetters, c.cfg.Name)
 	}
 
 	for _, topic := range c.cfg.Topics {

@@ -16,6 +16,9 @@ func (c Config) WithDelivery(d group.Delivery) Config {
 
 // handlerFor returns the handler for all attempts at b. release follows the last attempt.
 func (w *worker) handlerFor(p *partition, b *batch) (_ Handler, release func()) {
+	if w.traits.isOnChange() {
+		return &inRowOrder{worker: w, p: p, first: b}, func() {}
+	}
 	if w.cfg.delivery.Handle == nil {
 		return w.handler, func() {}
 	}

@@ -17,7 +17,11 @@ import (
 // err is the error of the last attempt to handle the batch. sendDeadLetters returns nil if the
 // batch is now empty, and otherwise err, together with any error from sending.
 func (w *worker) sendDeadLetters(ctx context.Context, p *partition, b *batch, err error) error {
-	w.letters.catchUp(ctx)
+	_ = w.letters.catchUp(ctx) // at worst, an open row gets its retries again
+	isDead := w.isHopeless
+	if w.traits.isOnChange() {
+		isDead = w.chooseDeadChanges(ctx, b)
+	}
 
 	var letters []broker.Record
 	for i := range b.undecodable {
@@ -29,13 +33,13 @@ func (w *worker) sendDeadLetters(ctx context.Context, p *partition, b *batch, er
 	var dead, retried []kafkasync.Message
 	for _, m := range b.pending {
 		failed := b.failureOf(&m)
-		if !w.isHopeless(&m, failed) {
+		if !isDead(&m, failed) {
 			retried = append(retried, m)
 			continue
 		}
 
 		dead = append(dead, m)
-		letter := w.buildDeadLetter(p, m.Offset, recordOf(&m), failed)
+		letter := w.deadLetterOf(p, m, failed)
 		if !w.traits.isSync || !w.letters.postponeIfRepeat(&m, letter) {
 			letters = append(letters, letter)
 		}
@@ -70,6 +74,13 @@ func (w *worker) sendDeadLetters(ctx context.Context, p *partition, b *batch, er
 // retries, which its delay message and every rebuild would otherwise repeat.
 func (w *worker) isHopeless(m *kafkasync.Message, failed messageFailure) bool {
 	return failed.rejected || failed.times > w.cfg.Retries || failed.times > 0 && w.openRows.IsOpen(w.openRows.RowOf(m))
+}
+
+func (w *worker) deadLetterOf(p *partition, m kafkasync.Message, failed messageFailure) broker.Record {
+	if w.traits.isOnChange() {
+		m.For = w.cfg.Name // a redrive must not repeat the effects of other consumers
+	}
+	return deadletter.ForChange(w.buildDeadLetter(p, m.Offset, recordOf(&m), failed), w.openRows.ChangeID(&m))
 }
 
 func recordOf(m *kafkasync.Message) broker.Record {

@@ -37,6 +37,7 @@ type deadLetterTopic struct {
 	log      *slog.Logger
 	repeats  repeats
 
+	isRequired bool // see catchUp
 	catchingUp wait.Mutex
 	isBehind   atomic.Bool // a partition's former owner may have sent letters since the last read
 	denied     atomic.Bool // the last read was refused
@@ -49,8 +50,14 @@ func (r *run) openDeadLetterTopic(ctx context.Context) (*deadLetterTopic, error)
 		return nil, err
 	}
 
-	log := r.log.With("dead_letters", r.cfg.DeadLetters)
-	return &deadLetterTopic{consumer: r.cfg.Name, open: r.openRows, sender: sender, reader: reader, log: log}, nil
+	return &deadLetterTopic{
+		consumer:   r.cfg.Name,
+		open:       r.openRows,
+		sender:     sender,
+		reader:     reader,
+		log:        r.log.With("dead_letters", r.cfg.DeadLetters),
+		isRequired: r.traits.isOnChange(),
+	}, nil
 }
 
 // startFollowing keeps the open rows current, until the returned function closes the clients.
@@ -60,7 +67,7 @@ func (t *deadLetterTopic) startFollowing(ctx context.Context) (closeTopic func()
 	var following sync.WaitGroup
 	following.Go(func() {
 		for wait.For(ctx, lettersEvery) {
-			t.read(ctx)
+			_ = t.read(ctx) // it is logged
 			t.sendRepeats(ctx)
 		}
 	})
@@ -82,19 +89,20 @@ func (t *deadLetterTopic) send(ctx context.Context, letters []broker.Record) err
 	return t.sender.Send(ctx, letters)
 }
 
-func (t *deadLetterTopic) read(ctx context.Context) {
+func (t *deadLetterTopic) read(ctx context.Context) error {
 	reading, cancel := context.WithTimeout(ctx, lettersTimeout)
 	defer cancel()
 
 	err := t.open.Update(reading, t.reader)
 	if ctx.Err() != nil {
-		return
+		return context.Cause(ctx)
 	}
 
 	t.denied.Store(rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed))
 	if wasFailing := t.failing.Swap(err != nil); err != nil && !wasFailing {
 		t.log.WarnContext(ctx, "the dead-letter topic cannot be read, so a dead letter may stay open although its row succeeds", "err", err)
 	}
+	return err
 }
 
 func (t *deadLetterTopic) isDenied() bool { return t != nil && t.denied.Load() }
@@ -106,14 +114,21 @@ func (t *deadLetterTopic) expectLettersOfOthers() {
 	}
 }
 
-// catchUp returns once the topic has been read since the last assignment.
-func (t *deadLetterTopic) catchUp(ctx context.Context) {
+// catchUp returns once the topic has been read since the last assignment. After an error, it tries
+// again only for an OnChange, which cannot do without the open letters.
+func (t *deadLetterTopic) catchUp(ctx context.Context) error {
 	t.catchingUp.Lock()
 	defer t.catchingUp.Unlock()
 
-	if t.isBehind.Swap(false) {
-		t.read(ctx)
+	if !t.isBehind.Swap(false) {
+		return nil
 	}
+
+	err := t.read(ctx)
+	if err != nil && t.isRequired {
+		t.isBehind.Store(true)
+	}
+	return err
 }
 
 // resolve closes the letters that an attempt has repaired. failed holds the attempted messages that
@@ -123,7 +138,7 @@ func (t *deadLetterTopic) resolve(ctx context.Context, attempted, failed []kafka
 		return
 	}
 
-	t.catchUp(ctx)
+	_ = t.catchUp(ctx) // at worst, a letter stays open
 	if t.open.IsEmpty() {
 		return
 	}
@@ -138,7 +153,8 @@ func (t *deadLetterTopic) resolve(ctx context.Context, attempted, failed []kafka
 
 	resolutions := make([]broker.Record, len(repairs))
 	for i := range repairs {
-		resolutions[i] = deadletter.Resolution(t.consumer, repairs[i].Topic, recordOf(&repairs[i]))
+		m := &repairs[i]
+		resolutions[i] = deadletter.ForChange(deadletter.Resolution(t.consumer, m.Topic, recordOf(m)), t.open.ChangeID(m))
 	}
 
 	if err := t.sender.Send(ctx, resolutions); err != nil {

@@ -39,7 +39,7 @@ func (d dispatcher) validate() error {
 type (
 	validator    interface{ Validate() error }
 	dispatching  interface{ dispatcher() dispatcher }
-	tableHandler interface{ table() string }
+	tableHandler interface{ table() (field, name string) }
 )
 
 var (
@@ -49,6 +49,8 @@ var (
 	_ dispatching  = Pipelines(nil)
 	_ validator    = Sync[int, int]{}
 	_ tableHandler = Sync[int, int]{}
+	_ validator    = OnChange[int, int]{}
+	_ tableHandler = OnChange[int, int]{}
 )
 
 func validateHandler(h Handler) error {

@@ -14,6 +14,7 @@ type failure struct {
 
 	rejected bool // see Rejected
 	passable bool // later messages may be handled first
+	held     bool // the handler was not called for the message
 }
 
 // verdict says what has failed in a batch's last attempt, from the most to the least.
@@ -23,7 +24,7 @@ const (
 	batchFailed    verdict = iota // or there was no attempt yet
 	messagesFailed                // and the later ones must wait
 	inDoubt                       // rows of a Sync, but perhaps because of an outage
-	rowsFailed                    // of a Sync, to which the order of messages means nothing
+	rowsFailed                    // of a Sync or an OnChange, to which the order of rows means nothing
 )
 
 // Failed returns an error that marks one message of a batch as failed. By returning it, or several
@@ -139,6 +140,8 @@ func (b *batch) countFailure(m *kafkasync.Message, f *failure) {
 	switch {
 	case !f.passable:
 		b.verdict = messagesFailed
+	case f.held:
+		counted = messageFailure{times: counted.times - 1, err: f.err}
 	case errors.As(f.err, new(*unprovenError)):
 		counted.times--
 		b.verdict = min(b.verdict, inDoubt)

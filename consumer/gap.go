@@ -76,7 +76,7 @@ func (c Config) unreadMessagesDeletedError(g *Gap, found []group.Partition) erro
 // set if Config.OnGap must be called.
 func (m *groupMember) applyGapPolicy(ctx context.Context, f *group.Partition, all []group.Partition, b *startPoint) error {
 	switch {
-	case b.gap == nil:
+	case b.gap == nil, m.traits.isOnChange():
 	case m.cfg.OnGap != nil:
 		answered, err := m.isGapAlreadyHandled(ctx, f, b.gap)
 		if err != nil {
@@ -103,16 +103,20 @@ func (m *groupMember) applyGapPolicy(ctx context.Context, f *group.Partition, al
 	return nil
 }
 
-// callOnGapAsync calls Config.OnGap in a goroutine, unless another such call is still
-// running. Only the partition that lost messages is paused during the call. OnGap can therefore do
-// slow work, such as reloading the application's data.
+// callOnGapAsync calls Config.OnGap or OnChange.Gap in a goroutine, unless another such call is
+// still running. Only the partition that lost messages is paused during the call. OnGap can
+// therefore do slow work, such as reloading the application's data.
 func (m *groupMember) callOnGapAsync(ctx context.Context, p *partition) {
 	if slices.ContainsFunc(m.assignedAndLingering(), func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
 	}
 
-	m.log.WarnContext(ctx, "unread messages were lost: calling Config.OnGap to decide whether to continue",
-		"topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
+	onGap := func(ctx context.Context, g Gap) error { return m.reportGapToHandlers(ctx, p, g) }
+	if !m.traits.isOnChange() {
+		onGap = m.cfg.OnGap
+		m.log.WarnContext(ctx, "unread messages were lost: calling Config.OnGap to decide whether to continue",
+			"topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
+	}
 
 	asking, cancel := context.WithCancelCause(ctx)
 	p.busy = true
@@ -120,7 +124,7 @@ func (m *groupMember) callOnGapAsync(ctx context.Context, p *partition) {
 	p.onGapCalledAt = time.Now()
 	gap := *p.gap
 	m.working.Go(func() {
-		p.gapErr = m.cfg.OnGap(asking, gap)
+		p.gapErr = onGap(asking, gap)
 		m.worker.notifyExit(p)
 	})
 }
@@ -128,13 +132,16 @@ func (m *groupMember) callOnGapAsync(ctx context.Context, p *partition) {
 // handleOnGapResult resumes a partition if Config.OnGap accepted the loss of its unread
 // messages, and returns OnGap's error otherwise.
 func (m *groupMember) handleOnGapResult(ctx context.Context, p *partition) error {
-	if p.gapErr != nil {
+	switch {
+	case p.gapErr != nil && m.traits.isOnChange():
+		return nil // startWorkers repeats the call
+	case p.gapErr != nil:
 		return &onGapError{p.gapErr}
+	case !m.traits.isOnChange():
+		m.log.WarnContext(ctx, "resuming the partition after the lost messages, because Config.OnGap returned nil",
+			"topic", p.Topic, "partition", p.Number, "at", p.done.Load())
 	}
-
 	p.gap = nil
-	m.log.WarnContext(ctx, "resuming the partition after the lost messages, because Config.OnGap returned nil",
-		"topic", p.Topic, "partition", p.Number, "at", p.done.Load())
 
 	// Commit the offset after the gap before handling any message, so that the partition's next
 	// owner starts there too.

@@ -82,6 +82,14 @@ func decodeColumn(into reflect.Value, c column) error {
 		return fmt.Errorf("column %s is null", c.name)
 	}
 
+	if into.CanFloat() && unquotedText(c.raw) == "NaN" {
+		return fmt.Errorf("column %s: NaN cannot be an id", c.name)
+	}
+	return decodeValue(into, c)
+}
+
+// decodeValue is decodeColumn for any column that is not null.
+func decodeValue(into reflect.Value, c column) error {
 	if err := parseColumnValue(into, c.raw); err != nil {
 		if e, ok := errors.AsType[*strconv.NumError](err); ok {
 			err = e.Err // without the function's name and the input
@@ -101,21 +109,18 @@ func parseColumnValue(into reflect.Value, raw json.RawMessage) error {
 	switch into.Kind() {
 	case reflect.String:
 		if !quoted {
-			return errors.New("the value is not a JSON string: declare the id with a numeric or bool Go type")
+			return errors.New("the value is not a JSON string: declare it with a numeric or bool Go type")
 		}
 		into.SetString(s)
 		return nil
 	case reflect.Bool:
-		if quoted || s != "true" && s != "false" {
+		if quoted || !slices.Contains([]string{"true", "false", "1", "0"}, s) { // MySQL's BOOL is a number
 			return errors.New("expected true or false")
 		}
-		into.SetBool(s == "true")
+		into.SetBool(s == "true" || s == "1")
 		return nil
 	case reflect.Float32, reflect.Float64:
 		f, err := strconv.ParseFloat(s, into.Type().Bits())
-		if err == nil && f != f {
-			err = errors.New("NaN cannot be an id")
-		}
 		into.SetFloat(f)
 		return err
 	case reflect.Array:

@@ -98,7 +98,7 @@ func TestID_ExplainsInvalidIDs(t *testing.T) {
 		{
 			"a number as text", id[string](payload("42", `{"id":42}`)),
 			`column id is 42, which is not a valid string: the value is not a JSON string: ` +
-				`declare the id with a numeric`,
+				`declare it with a numeric`,
 		},
 		{
 			"two numbers as text", id[string](payload("42", `{"id":42,"copy":42}`)),

@@ -122,6 +122,12 @@ func (o *offsetClient) offsetsForReset(
 		// Open dead letters stay in the status while the consumer is stopped.
 		before, _ := group.ParseReport(p.Note)
 		b.meta.DeadLetters = before.DeadLetters
+
+		// An OnChange must learn what the reset has skipped.
+		if !group.TopicRecreated(before.TopicID, p.ID) {
+			b.meta.OnChange = before.OnChange
+			b.meta.ReadTo = before.ReadTo
+		}
 		positions[i] = rdkafka.Position{Topic: p.Topic, Partition: p.Number, Offset: b.offset, Metadata: b.meta.String()}
 	}
 

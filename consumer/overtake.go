@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// maxEarlyBytes is the size of the largest key and value that overtake. It bounds the queues.
+// maxEarlyBytes is the size of the largest key, value and changes that overtake. It bounds the queues.
 const maxEarlyBytes = 1 << 10
 
 // topicEnd holds the small transactions from the end of one topic. See Config.Overtake.
@@ -26,7 +26,7 @@ type topicEnd struct {
 func (c *Consumer) followTopicEnd(ctx context.Context, topic string, end *topicEnd) {
 	o := c.tailOptions(topic)
 	keep := func(m *kafkasync.Message) bool {
-		return (m.For == "" || m.For == c.cfg.Name) && m.Table != "" && m.Seq > 0 && len(m.Key)+len(m.Value) <= maxEarlyBytes
+		return (m.For == "" || m.For == c.cfg.Name) && m.Table != "" && m.Seq > 0 && len(m.Key)+len(m.Value)+len(m.Changes) <= maxEarlyBytes
 	}
 
 	for ctx.Err() == nil {

@@ -12,7 +12,8 @@ import (
 )
 
 // A Sync acts on the current state of a row, so its later messages need not wait for a row that
-// fails. They pass it, and only the committed offset stays behind.
+// fails. They pass it, and only the committed offset stays behind. With OnChange, the changes of
+// other rows do.
 
 // awaitRetry waits until a failed batch may be retried, and meanwhile handles the messages that may
 // pass it. It returns false if the worker must stop.
@@ -55,7 +56,8 @@ func (w *worker) passFailedMessages(ctx context.Context, p *partition, b *batch)
 		return true
 	}
 
-	b.handOverRepeatedRows(later)
+	later.handler = b.handler
+	b.handOverRepeatedRows(later, w.mergesMessages())
 	err := w.attemptAndBury(ctx, p, later)
 	b.takeOverRest(later)
 	p.noteProgress(b)
@@ -65,21 +67,22 @@ func (w *worker) passFailedMessages(ctx context.Context, p *partition, b *batch)
 }
 
 // handOverRepeatedRows lets the newer messages in the following batch replace the failed ones of
-// their rows. They inherit the offsets and the failures.
-func (b *batch) handOverRepeatedRows(later *batch) {
+// their rows, if messages may be merged. They inherit the offsets and the failures.
+func (b *batch) handOverRepeatedRows(later *batch, merge bool) {
 	mergedFrom := map[int64]int64{}
 	maps.Copy(mergedFrom, b.mergedFrom)
 	maps.Copy(mergedFrom, later.mergedFrom)
 
 	b.mergedFrom = mergedFrom
 	b.pending = slices.Concat(b.pending, later.pending)
-	b.deduplicateByRow(new(group.NewMessageIndexByRow()))
+	if merge {
+		b.deduplicateByRow(new(group.NewMessageIndexByRow()))
+	}
 
 	isLater := func(m kafkasync.Message) bool { return m.Offset >= b.next }
 	later.pending = slices.DeleteFunc(slices.Clone(b.pending), func(m kafkasync.Message) bool { return !isLater(m) })
 	b.pending = slices.DeleteFunc(b.pending, isLater)
 
-	later.handler = b.handler
 	later.mergedFrom = b.mergedFrom
 	later.failuresByOffset = b.failuresByOffset
 }

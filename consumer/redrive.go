@@ -34,6 +34,8 @@ type DeadLetter struct {
 	Attempts        int       // handler failures; 0 if the record was undecodable
 	At              time.Time // when the message was dead-lettered
 	Error           string    // the error of the last attempt
+	// ChangeID is set in the letter of an OnChange, which stands for one change and not for its row.
+	ChangeID string
 }
 
 // IsSweep reports whether the letter stands for a failed sweep. Its key is then that of an arbitrary
@@ -81,7 +83,7 @@ func DeadLetters(ctx context.Context, cfg Config, topic string, visit func(*Dead
 var ErrTooManyOpen = errors.New("the dead-letter topic has had too many open rows to track them all")
 
 // OpenDeadLetters is DeadLetters for the rows that have neither succeeded since nor been discarded.
-// It visits one letter for each such row of each consumer.
+// It visits one letter for each such row of each consumer, and for each such change of an OnChange.
 func OpenDeadLetters(ctx context.Context, cfg Config, topic string, visit func(*DeadLetter) error) (skipped int, err error) {
 	cfg = cfg.toolFor(topic)
 	if _, err := cfg.findDeadLetters(ctx, topic); err != nil {
@@ -160,6 +162,8 @@ func decodeDeadLetter(partition int32, r *group.Record) (*DeadLetter, bool) {
 			l.At = time.UnixMilli(number())
 		case deadletter.HeaderError:
 			l.Error = text
+		case deadletter.HeaderChange:
+			l.ChangeID = text
 		default:
 			l.Headers = append(l.Headers, kafkasync.Header{Key: string(h.Name), Value: slices.Clone(h.Value)})
 		}
@@ -168,8 +172,9 @@ func decodeDeadLetter(partition int32, r *group.Record) (*DeadLetter, bool) {
 }
 
 // Redrive sends dead-lettered messages back to their original topics, byte for byte, and returns
-// once all are acknowledged. Every consumer of those topics receives them. A letter stays open
-// until its message has succeeded. Sending it twice costs work, but does no harm.
+// once all are acknowledged. Every consumer of those topics receives them, except that the letter of
+// an OnChange is addressed to its own consumer. A letter stays open until its message has
+// succeeded. Sending it twice costs work, but does no harm.
 // Redrive connects with cfg.Brokers, cfg.Kafka and cfg.Token.
 func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	byTopic := map[string][]broker.Record{}
@@ -189,7 +194,9 @@ func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 // Discard closes the rows of dead letters in topic, without repairing them. It connects as Redrive
 // does.
 func Discard(ctx context.Context, cfg Config, topic string, letters []DeadLetter) error {
-	resolutions := slicesx.Map(letters, func(l DeadLetter) broker.Record { return deadletter.Resolution(l.Consumer, l.Topic, l.record()) })
+	resolutions := slicesx.Map(letters, func(l DeadLetter) broker.Record {
+		return deadletter.ForChange(deadletter.Resolution(l.Consumer, l.Topic, l.record()), l.ChangeID)
+	})
 	return cfg.sendRecords(ctx, topic, resolutions)
 }
 

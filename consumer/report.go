@@ -1,6 +1,8 @@
 package consumer
 
 import (
+	"context"
+
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
@@ -12,10 +14,17 @@ import (
 type handlerTraits struct {
 	isSync        bool // it consists only of Syncs, so it wants all rows, and repeats do no harm
 	ignoresSweeps bool // one of its Syncs has no Stale
+
+	gapCallbacks []func(context.Context, Gap) error // one for each OnChange
+	wantsDelayed bool                               // one of them has Delayed
+	hasOthers    bool                               // than OnChange
 }
 
+// isOnChange reports whether the handler consists of OnChanges. Run refuses a mixture.
+func (t *handlerTraits) isOnChange() bool { return len(t.gapCallbacks) > 0 }
+
 func (s Sync[K, Row]) traits() handlerTraits {
-	return handlerTraits{isSync: true, ignoresSweeps: s.Stale == nil}
+	return handlerTraits{isSync: true, ignoresSweeps: s.Stale == nil, hasOthers: true}
 }
 
 func traitsOf(h Handler) handlerTraits {
@@ -27,7 +36,7 @@ func traitsOf(h Handler) handlerTraits {
 	case dispatching:
 		return h.dispatcher().traits()
 	default:
-		return handlerTraits{}
+		return handlerTraits{hasOthers: true}
 	}
 }
 
@@ -37,6 +46,9 @@ func (d dispatcher) traits() handlerTraits {
 		one := traitsOf(h)
 		all.isSync = all.isSync && one.isSync
 		all.ignoresSweeps = all.ignoresSweeps || one.ignoresSweeps
+		all.gapCallbacks = append(all.gapCallbacks, one.gapCallbacks...)
+		all.wantsDelayed = all.wantsDelayed || one.wantsDelayed
+		all.hasOthers = all.hasOthers || one.hasOthers
 	}
 	return all
 }
@@ -60,6 +72,7 @@ func (r *run) completeReport(found *group.Partition, start *startPoint) {
 	report.DeadLetters = r.cfg.DeadLetters
 	report.IgnoresSweeps = r.traits.ignoresSweeps
 	report.OwnOffsets = r.cfg.LoadOffset != nil
+	report.OnChange = r.traits.isOnChange()
 
 	// The nodes may not have seen what the partition's last owner reported.
 	if before, _ := group.ParseReport(found.Note); !group.TopicRecreated(before.TopicID, found.ID) {
@@ -67,7 +80,7 @@ func (r *run) completeReport(found *group.Partition, start *startPoint) {
 		report.LostTo = before.LostTo
 	}
 
-	if found.Committed < 0 && r.cfg.Start == Earliest() && r.expectsRebuild() {
+	if found.Committed < 0 && r.cfg.Start.isEarliest() && r.expectsRebuild() {
 		report.NewAt = found.Begin
 	}
 }
@@ -82,6 +95,7 @@ func (m *groupMember) offsetToCommit(p *partition) rdkafka.Position {
 	}
 
 	report := p.meta
+	report.ReadTo = at.Offset
 	report.Blocked = p.poisoned.Load()
 	report.LettersDenied = m.worker.letters.isDenied()
 	at.Metadata = report.String()

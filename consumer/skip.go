@@ -11,8 +11,8 @@ import (
 )
 
 // Skip moves the consumer cfg.Name past one message, which must be the next one of its partition.
-// The message's row stays stale until it is sent again. Skip fails while a process of that consumer
-// runs. It uses the fields Brokers, Name and Kafka of cfg.
+// The message's row stays stale until it is sent again, and an OnChange is told of a gap. Skip
+// fails while a process of that consumer runs. It uses the fields Brokers, Name and Kafka of cfg.
 func Skip(ctx context.Context, cfg Config, topic string, partition int32, offset int64) error {
 	cfg.Topics = []string{topic}
 	o, found, err := cfg.fetchGroupOffsets(ctx)

@@ -150,6 +150,10 @@ func (m *groupMember) chooseStartOffsets(
 			b.gap = &Gap{Topic: f.Topic, Partition: f.Number, To: f.Begin, Cause: causeDeleted}
 		}
 
+		if m.traits.isOnChange() {
+			b.noteGapOfChanges(f)
+		}
+
 		m.completeReport(f, &b)
 		if err := m.applyGapPolicy(ctx, f, all, &b); err != nil {
 			return nil, nil, err
@@ -162,6 +166,9 @@ func (m *groupMember) chooseStartOffsets(
 	}
 
 	for _, s := range starts {
+		if m.traits.isOnChange() {
+			s.noteMissingOffset()
+		}
 		m.warnIfOffsetsMayHaveExpired(ctx, &s)
 		positions = append(positions, s.found.Key().At(s.offset))
 		partitions = append(partitions, m.newPartition(s))
@@ -189,15 +196,31 @@ func (m *groupMember) newPartition(s partitionStart) *partition {
 		stop:          make(chan struct{}),
 		arrivals:      make(chan struct{}, 1),
 
-		decode:  decoder{topic: key.Topic, partition: key.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign, skipRoutine: m.cfg.skipRoutine},
+		decode: decoder{
+			topic:       key.Topic,
+			partition:   key.Number,
+			consumer:    m.cfg.Name,
+			skipForeign: m.cfg.SkipForeign,
+			skipRoutine: m.cfg.skipRoutine,
+			skipChanges: m.traits.isSync,
+			onlyChanges: m.traits.isOnChange(),
+			skipDelayed: m.traits.isOnChange() && !m.traits.wantsDelayed,
+		},
 		rows:    group.NewMessageIndexByRow(),
 		buffers: m.buffers,
 
 		awaitsCommits:     m.cfg.Primary != nil,
-		skipDeduplication: m.cfg.LoadOffset != nil || m.cfg.delivery.Handle != nil && !m.cfg.delivery.Deduplicate,
+		skipDeduplication: !m.mergesMessages(),
 	}
 	p.done.Store(s.offset)
 	return p
+}
+
+func (r *run) mergesMessages() bool {
+	if r.cfg.delivery.Handle != nil {
+		return r.cfg.delivery.Deduplicate
+	}
+	return r.cfg.LoadOffset == nil && !r.traits.isOnChange()
 }
 
 // resolveStartTimes sets the offsets of the partitions that start at a time.
@@ -216,7 +239,7 @@ func (m *groupMember) resolveStartTimes(ctx context.Context, starts []partitionS
 		s := &starts[i]
 		switch at, ok := offsets[s.found.Key()]; {
 		case !ok:
-		case s.found.Committed < 0:
+		case s.found.Committed < 0, s.gap != nil:
 			s.offset = at
 		case at < s.offset:
 			m.log.WarnContext(ctx, "a broker lost the newest messages of a partition, and their offsets were reused: "+

@@ -22,14 +22,19 @@ type Tables map[string]Handler
 func (t Tables) Validate() error {
 	errs := []error{t.dispatcher().validate()}
 	for _, name := range slices.Sorted(maps.Keys(t)) {
-		if s, ok := t[name].(tableHandler); ok && s.table() != name && s.table() != "" {
-			errs = append(errs, fmt.Errorf("consumer: the handler of table %s has the Sync.Table %s", name, s.table()))
+		h, ok := t[name].(tableHandler)
+		if !ok {
+			continue
+		}
+
+		if field, own := h.table(); own != name && own != "" {
+			errs = append(errs, fmt.Errorf("consumer: the handler of table %s has the %s %s", name, field, own))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func (s Sync[K, Row]) table() string { return s.Table }
+func (s Sync[K, Row]) table() (field, name string) { return "Sync.Table", s.Table }
 
 // Handle implements Handler.
 func (t Tables) Handle(ctx context.Context, batch []kafkasync.Message) error {

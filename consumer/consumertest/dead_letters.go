@@ -2,7 +2,9 @@ package consumertest
 
 import (
 	"context"
+	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
@@ -32,7 +34,8 @@ func (k *Kafka) DeadLetters() []DeadLetter {
 	})
 }
 
-// OpenDeadLetters returns one dead letter for each row that has not succeeded since, in order.
+// OpenDeadLetters returns one dead letter for each row that has not succeeded since, in order. With
+// consumer.OnChange, it returns one for each such change.
 func (k *Kafka) OpenDeadLetters() []DeadLetter {
 	k.t.Helper()
 
@@ -43,6 +46,37 @@ func (k *Kafka) OpenDeadLetters() []DeadLetter {
 
 	open := set.OpenOffsets()[0]
 	return k.deadLettersWhere(func(r *grouptest.Record) bool { return open[r.Offset] })
+}
+
+// Redrive sends dead letters back to their partitions, as 'kafkasync dlq redrive' does.
+func (k *Kafka) Redrive(letters ...DeadLetter) {
+	k.t.Helper()
+	k.broker.publishing.Lock()
+	for _, l := range letters {
+		r := deadletter.Annotate(l.record())
+		partition, _ := strconv.Atoi(l.Headers[deadletter.HeaderPartition]) // the consumer has written it
+		k.broker.Append(l.Headers[deadletter.HeaderTopic], partition, grouptest.Record{Key: r.Key, Value: r.Value, Headers: r.Headers})
+	}
+	k.broker.publishing.Unlock()
+
+	k.Pass(deliveryDelay)
+}
+
+// Discard closes dead letters, as 'kafkasync dlq discard' does.
+func (k *Kafka) Discard(letters ...DeadLetter) {
+	for _, l := range letters {
+		r := deadletter.Resolution(k.cfg.Name, l.Headers[deadletter.HeaderTopic], l.record())
+		r = deadletter.ForChange(r, l.Headers[deadletter.HeaderChange])
+		k.broker.Append(k.cfg.DeadLetters, 0, grouptest.Record{Key: r.Key, Value: r.Value, Headers: r.Headers})
+	}
+}
+
+func (l DeadLetter) record() broker.Record {
+	r := broker.Record{Key: l.Key, Value: l.Value}
+	for _, name := range slices.Sorted(maps.Keys(l.Headers)) {
+		r.Headers = append(r.Headers, kafkasync.Header{Key: name, Value: []byte(l.Headers[name])})
+	}
+	return r
 }
 
 func (k *Kafka) deadLettersWhere(matches func(*grouptest.Record) bool) (all []DeadLetter) {

@@ -3,6 +3,9 @@ package consumertest
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,4 +78,86 @@ func TestDeduplication_KeepsPositionThatNoLaterOneImplies(t *testing.T) {
 			t.Errorf("%s: got %+v, want the touch at %s", name, got, c.want)
 		}
 	}
+}
+
+func TestDeduplication_HidesNoInstantMessage(t *testing.T) {
+	// A word is a message's op and seq. An apostrophe marks a delay message.
+	for sent, want := range map[string]string{
+		"c1 u2 c1' u2'": "c 5",
+		"c1 u2":         "c 4",
+		"c1 r2":         "c 4",
+		"c1 d2 c1'":     "d 4",
+		"c1 d2 d2'":     "d 5",
+		"c1 d2 u3":      "c 6",
+		"d1 c2 u3":      "c 6",
+		"c1' u2":        "u 4",
+		"u1 d2'":        "u 5",
+		"u1 u3' d2":     "d 7",
+		"c1' u2'":       "u' 5",
+	} {
+		var got []string
+		h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+			for _, m := range batch {
+				got = append(got, fmt.Sprint(m.Op, strings.Repeat("'", min(1, int(m.Delayed))), " ", consumer.Version(&m)))
+			}
+			return nil
+		})
+
+		var messages []kafkasync.Message
+		for word := range strings.FieldsSeq(sent) {
+			m := changes(1)[0]
+			m.Op = kafkasync.Op(word[0])
+			m.Seq = int64(word[1] - '0')
+			if strings.HasSuffix(word, "'") {
+				m = Twin(m)
+			}
+			messages = append(messages, m)
+		}
+
+		Run(t, consumer.Config{Topics: []string{"products"}}, h, func(k *Kafka) { publishAsOneBatch(k, messages...) })
+		if len(got) != 1 || got[0] != want {
+			t.Errorf("%s: got the ops and versions %q, want only %q", sent, got, want)
+		}
+	}
+}
+
+// The failed attempt may have stored its version, as when it deletes a rejected document's old copy.
+func TestDeduplication_RedriveKeepsMergedVersion(t *testing.T) {
+	var versions []int64
+	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {
+		versions = append(versions, consumer.Version(&batch[0]))
+		return consumer.Rejected(batch[0], errors.New("invalid"))
+	})
+
+	Run(t, consumer.Config{Topics: []string{"products"}, DeadLetters: "dead"}, h, func(k *Kafka) {
+		m := changes(1)[0]
+		m.Seq = 1
+		publishAsOneBatch(k, m, Twin(m))
+		k.Redrive(k.OpenDeadLetters()...)
+	})
+
+	if want := []int64{3, 3}; !slices.Equal(versions, want) {
+		t.Errorf("got the versions %v, want %v", versions, want)
+	}
+}
+
+func TestSync_MergesTrackedChangesAndBuriesNoValues(t *testing.T) {
+	h := consumer.Sync[string, int]{
+		Table:  "public.orders",
+		Load:   func(context.Context, []string) (map[string]int, error) { return nil, nil },
+		Upsert: func(context.Context, []consumer.Item[string, int]) error { return nil },
+		Delete: func(_ context.Context, refs []consumer.Ref[string]) error {
+			return consumer.Failed(refs[0].Message, errors.New("down"))
+		},
+		KeepStale: true,
+	}
+
+	Run(t, ordersConfig("dead"), h, func(k *Kafka) {
+		k.Publish(stepOf("a", 1), stepOf("a", 2), stepOf("a", 3))
+		k.Pass(time.Hour)
+
+		if got := k.DeadLetters(); len(got) != 1 || got[0].Headers["changes"] != "" {
+			t.Errorf("got %v, want one letter without changes", got)
+		}
+	})
 }

@@ -16,10 +16,21 @@ import (
 func Change(topic, table string, id any) kafkasync.Message {
 	key, keyErr := rowid.Key(id)
 	payload, payloadErr := rowid.Payload(id)
-	if err := cmp.Or(keyErr, payloadErr); err != nil {
+	panicOnError(cmp.Or(keyErr, payloadErr))
+	return kafkasync.Message{Topic: topic, Table: table, Op: kafkasync.Updated, Key: []byte(key), Value: payload}
+}
+
+func panicOnError(err error) {
+	if err != nil {
 		panic("consumertest: " + err.Error()) //nolint:forbidigo // a mistake in the test's code
 	}
-	return kafkasync.Message{Topic: topic, Table: table, Op: kafkasync.Updated, Key: []byte(key), Value: payload}
+}
+
+// Insert returns an insert message for a row. See Change for id.
+func Insert(topic, table string, id any) kafkasync.Message {
+	m := Change(topic, table, id)
+	m.Op = kafkasync.Created
+	return m
 }
 
 // Delete returns a delete message for a row. See Change for id.

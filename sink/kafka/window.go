@@ -109,7 +109,8 @@ func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message,
 // sameHeadersExceptSeq reports whether two messages have the same headers, apart from the last
 // header, the sequence number. That is typical within a transaction.
 func sameHeadersExceptSeq(m, before *kafkasync.Message) bool {
-	return m.Op == before.Op && m.Table == before.Table && m.Pos == before.Pos && m.Committed.Equal(before.Committed) &&
+	return m.Ordinal == before.Ordinal && m.MergedDelay == before.MergedDelay &&
+		m.Op == before.Op && m.Table == before.Table && m.Pos == before.Pos && m.Committed.Equal(before.Committed) &&
 		m.Delay == before.Delay && m.Delayed == before.Delayed && m.Sweep == before.Sweep && m.For == before.For &&
 		m.Routine == before.Routine && m.Dropped == before.Dropped && m.Installation == before.Installation &&
 		m.Xid == before.Xid && m.Pipeline == before.Pipeline && len(m.Extra)+len(before.Extra) == 0

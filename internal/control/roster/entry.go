@@ -107,6 +107,12 @@ func (t *topicEntry) observe(s *sighting, polled *kafka.GroupTopic, now time.Tim
 		t.clearLoss()
 	}
 
+	// Such a consumer has no use for rows, and tells its handler of a loss. It cannot see that a
+	// partition has shrunk and grown again, so it gets the sweep of a rebuild for that.
+	if s.group.Running && t.Loss != api.PartitionTruncated && polled.AnyReport(func(r group.Report) bool { return r.OnChange }) {
+		t.clearLoss()
+	}
+
 	// A resend helps only once the consumer is sure to read it.
 	hasRecovered := deleted < t.Deleted
 	isInRange := deleted == 0 && (s.active || t.Loss == api.OffsetsGone || t.Loss == api.BeginningDeleted)

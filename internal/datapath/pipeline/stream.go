@@ -232,6 +232,8 @@ type publisher struct {
 	rows            *rowCounter
 	visibility      *visibilityWatch
 
+	ordinals ordinals
+
 	msgs []kafkasync.Message
 	buf  route.Buffer
 }
@@ -260,6 +262,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.buildMessages(b, writers); err != nil {
 		return err
 	}
+	p.ordinals.assign(p.msgs)
 	if !p.buf.TouchQueries.Empty() {
 		p.touch.add(&p.buf.TouchQueries)
 		p.status.recordTouches(b)

@@ -22,6 +22,9 @@ const (
 	HeaderAttempts  = prefix + "attempts"  // handler failures; 0 if the record was undecodable
 	HeaderAt        = prefix + "at"        // when it was dead-lettered, in Unix milliseconds
 	HeaderError     = prefix + "error"     // the error of the last attempt
+	// HeaderChange has the message's ChangeID, if the letter stands for that change and not for its
+	// row. The letter's resolution has it too.
+	HeaderChange = prefix + "change"
 )
 
 // headerResolved takes the place of HeaderTopic in a resolution. No topic has the name allTopics.
@@ -44,6 +47,14 @@ func Annotate(r broker.Record, added ...[2]string) broker.Record {
 // Resolution returns the record that closes the row of a message of the given topic.
 func Resolution(consumer, topic string, message broker.Record) broker.Record {
 	return Annotate(message, [2]string{HeaderConsumer, consumer}, [2]string{headerResolved, topic})
+}
+
+// ForChange adds HeaderChange to a letter or a resolution, unless changeID is "".
+func ForChange(r broker.Record, changeID string) broker.Record {
+	if changeID != "" {
+		r.Headers = append(slices.Clip(r.Headers), kafkasync.Header{Key: HeaderChange, Value: []byte(changeID)})
+	}
+	return r
 }
 
 // ResolutionOfAll returns the record that closes all rows of a consumer.
@@ -80,14 +91,17 @@ func (s *subject) hash(seed maphash.Seed) uint64 {
 type subjectKind byte
 
 const (
-	row        subjectKind = iota
-	truncate               // of any partition, because each removes all rows
-	sweep                  // its key is that of an arbitrary row
-	unreadable             // a record that is no message
+	row           subjectKind = iota
+	truncate                  // of any partition, because each removes all rows
+	sweep                     // its key is that of an arbitrary row
+	unreadable                // a record that is no message
+	change                    // one change of a row, for which no later one makes up
+	delayedChange             // its delay message, which a handler may skip
 )
 
 // subjectOf returns what a failure of m leaves stale, and the seq that a repair must reach.
-func subjectOf(consumer string, m *kafkasync.Message) (s subject, seq int64) {
+// changeID is "" if any message about m's row can repair it.
+func subjectOf(consumer string, m *kafkasync.Message, changeID string) (s subject, seq int64) {
 	s = subject{consumer: consumer, topic: m.Topic, pipeline: m.Pipeline, table: m.Table}
 	switch {
 	case m.Sweep > 0:
@@ -95,8 +109,15 @@ func subjectOf(consumer string, m *kafkasync.Message) (s subject, seq int64) {
 		return s, m.Sweep
 	case m.Op == kafkasync.Truncated:
 		s.kind = truncate
+	case changeID == "":
+		s.key = m.Key
 	default:
 		s.key = m.Key
+		s.value = []byte(changeID)
+		s.kind = change
+		if m.Delayed > 0 {
+			s.kind = delayedChange
+		}
 	}
 	return s, m.Seq
 }
@@ -104,6 +125,7 @@ func subjectOf(consumer string, m *kafkasync.Message) (s subject, seq int64) {
 // decoded is a record of a dead-letter topic.
 type decoded struct {
 	consumer     string
+	changeID     string
 	isResolution bool
 	isUnreadable bool
 	message      kafkasync.Message // its Topic is "" if the record is another program's
@@ -116,6 +138,8 @@ func decode(d *group.Decoder, r *group.Record) decoded {
 		switch name {
 		case HeaderConsumer:
 			found.consumer = string(value)
+		case HeaderChange:
+			found.changeID = string(value)
 		case HeaderTopic, headerResolved:
 			found.message.Topic = string(value)
 			found.isResolution = name == headerResolved
@@ -131,5 +155,5 @@ func (d *decoded) subject() (s subject, seq int64) {
 	if d.isUnreadable {
 		return subject{consumer: d.consumer, topic: m.Topic, kind: unreadable, key: m.Key, value: m.Value}, 0
 	}
-	return subjectOf(d.consumer, m)
+	return subjectOf(d.consumer, m, d.changeID)
 }

@@ -2,7 +2,7 @@ package deadletter
 
 import (
 	"hash/maphash"
-	"maps"
+	"math"
 	"sync"
 	"time"
 
@@ -19,6 +19,7 @@ const MaxRows = 100_000
 type Set struct {
 	topic    string
 	consumer string // the only one whose rows are kept; "" for all
+	byChange bool   // see NewSetOfChanges
 	seed     maphash.Seed
 
 	reading  wait.Mutex // guards the next three fields
@@ -28,6 +29,8 @@ type Set struct {
 
 	mu   sync.RWMutex
 	open map[uint64]letter // by the hash of the subject, because a key can have any size
+	// queues holds the seq of each open change in ascending order, by Row.Queue.
+	queues map[uint64][]int64
 	// The partitions are read in any order, so a resolution may come before its letter.
 	closed    map[uint64]letter // by the resolutions of the running Update
 	closedAll map[string]place  // by consumer
@@ -54,11 +57,13 @@ func (p place) isAfter(other place) bool {
 	return p.written >= other.written
 }
 
-// letter stands for all letters of an open row. It is the one with the highest seq.
+// letter stands for all letters of an open row. It is the one with the highest seq. That of a
+// change is the last one, with the lowest seq.
 type letter struct {
 	place
 
 	consumer string
+	queue    uint64 // see Row
 	seq      int64
 	since    int64 // when the row was opened, in Unix milliseconds
 }
@@ -77,13 +82,20 @@ func (s *Set) reset() {
 	s.read = map[int32]span{}
 	s.segments = map[int32][]segment{}
 	s.open = map[uint64]letter{}
+	s.queues = map[uint64][]int64{}
 	s.closed = map[uint64]letter{}
 	s.closedAll = map[string]place{}
 	s.dropped = map[string]place{}
 }
 
-func (s *Set) idOf(of subject, seq int64) (id uint64, _ int64) {
-	return of.hash(s.seed), seq
+func (s *Set) rowFor(of subject, seq int64) Row {
+	r := Row{ID: of.hash(s.seed), seq: seq}
+	if of.kind == change || of.kind == delayedChange {
+		of.kind = row
+		of.value = nil
+		r.Queue = of.hash(s.seed) | 1
+	}
+	return r
 }
 
 // apply adds a record of the topic.
@@ -95,18 +107,18 @@ func (s *Set) apply(decoder *group.Decoder, partition int32, r *group.Record) {
 	}
 
 	at := place{partition: partition, offset: r.Offset, written: r.Written.UnixMilli()}
-	id, seq := s.idOf(d.subject())
+	about := s.rowFor(d.subject())
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
 	switch {
 	case !d.isResolution:
-		s.add(id, letter{place: at, consumer: d.consumer, seq: seq, since: at.written})
+		s.add(about.ID, letter{place: at, consumer: d.consumer, queue: about.Queue, seq: about.seq, since: at.written})
 	case d.message.Topic == allTopics:
 		s.closeAll(d.consumer, at)
 	default:
-		s.close(id, seq, at)
+		s.close(about.ID, about.repairsUpTo(), at)
 	}
 }
 
@@ -123,16 +135,19 @@ func (s *Set) add(id uint64, l letter) {
 	case !isOpen && len(s.open) >= MaxRows:
 		s.dropped[l.consumer] = l.place
 	case !isOpen:
-		s.open[id] = l
+		s.put(id, l)
+	case l.queue != 0:
+		l.seq = min(l.seq, before.seq)
+		fallthrough
 	case l.seq >= before.seq:
 		l.since = min(l.since, before.since)
-		s.open[id] = l
+		s.put(id, l)
 	}
 }
 
 func (s *Set) close(id uint64, seq int64, resolution place) {
 	if l, isOpen := s.open[id]; isOpen && seq >= l.seq && resolution.isAfter(l.place) {
-		delete(s.open, id)
+		s.remove(id)
 	}
 	if len(s.closed) < MaxRows {
 		s.closed[id] = letter{place: resolution, seq: seq}
@@ -140,7 +155,7 @@ func (s *Set) close(id uint64, seq int64, resolution place) {
 }
 
 func (s *Set) closeAll(consumer string, resolution place) {
-	maps.DeleteFunc(s.open, func(_ uint64, l letter) bool { return l.consumer == consumer && resolution.isAfter(l.place) })
+	s.removeFunc(func(l letter) bool { return l.consumer == consumer && resolution.isAfter(l.place) })
 	if resolution.isAfter(s.dropped[consumer]) {
 		delete(s.dropped, consumer)
 	}
@@ -150,22 +165,28 @@ func (s *Set) closeAll(consumer string, resolution place) {
 }
 
 // IsEmpty reports whether no row is open.
-func (s *Set) IsEmpty() bool {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return len(s.open) == 0
-}
+func (s *Set) IsEmpty() bool { return s.Len() == 0 }
 
 // Row is a message as a Set knows it.
 type Row struct {
-	ID  uint64 // what the message is about, for as long as the set exists
-	seq int64
+	ID uint64 // what the message is about, for as long as the set exists
+	// Queue is the same for the changes of one database row. It is 0 unless ID stands for a change.
+	Queue uint64
+	seq   int64
+}
+
+// repairsUpTo returns the highest seq of a letter that the success of r closes. Any copy of a change
+// is as good as another.
+func (r Row) repairsUpTo() int64 {
+	if r.Queue != 0 {
+		return math.MaxInt64
+	}
+	return r.seq
 }
 
 // RowOf returns the row of a message of the set's consumer.
 func (s *Set) RowOf(m *kafkasync.Message) Row {
-	id, seq := s.idOf(subjectOf(s.consumer, m))
-	return Row{ID: id, seq: seq}
+	return s.rowFor(subjectOf(s.consumer, m, s.ChangeID(m)))
 }
 
 // IsOpen reports whether the set's consumer has an open letter about the row.
@@ -183,7 +204,7 @@ func (s *Set) IsRepairedBy(r Row) bool {
 	defer s.mu.RUnlock()
 
 	l, isOpen := s.open[r.ID]
-	return isOpen && r.seq >= l.seq
+	return isOpen && r.repairsUpTo() >= l.seq
 }
 
 // NoteLetter opens the row of a letter that the set's consumer has just sent for r.
@@ -192,7 +213,7 @@ func (s *Set) NoteLetter(r Row) {
 	defer s.mu.Unlock()
 
 	now := time.Now().UnixMilli()
-	s.add(r.ID, letter{place: place{partition: justSent, written: now}, consumer: s.consumer, seq: r.seq, since: now})
+	s.add(r.ID, letter{place: place{partition: justSent, written: now}, consumer: s.consumer, queue: r.Queue, seq: r.seq, since: now})
 }
 
 // NoteResolution closes the row of a resolution that the set's consumer has just sent for m.
@@ -200,8 +221,7 @@ func (s *Set) NoteResolution(m *kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	id, _ := s.idOf(subjectOf(s.consumer, m))
-	delete(s.open, id)
+	s.remove(s.RowOf(m).ID)
 }
 
 // Summary describes the open rows of one consumer.

@@ -74,7 +74,7 @@ func (s *Set) forgetDeletedLetters(partition int32, begin int64) {
 	defer s.mu.Unlock()
 
 	isDeleted := func(p place) bool { return p.partition == partition && p.offset < begin }
-	maps.DeleteFunc(s.open, func(_ uint64, l letter) bool { return isDeleted(l.place) })
+	s.removeFunc(func(l letter) bool { return isDeleted(l.place) })
 	maps.DeleteFunc(s.dropped, func(_ string, p place) bool { return isDeleted(p) })
 }
 

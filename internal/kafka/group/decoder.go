@@ -51,7 +51,7 @@ func (d *Decoder) DecodeHeaders(m *kafkasync.Message, headers []Header, onUnknow
 			err = m.SetHeader("delay", h.Value)
 		case "delayed":
 			err = m.SetHeader("delayed", h.Value)
-		case "sweep", "routine", "dropped", "changes":
+		case "sweep", "routine", "dropped", "changes", "ordinal", "merged-delay":
 			err = m.SetHeader(d.intern(h.Name), h.Value)
 		case "xid":
 			err = m.SetHeader("xid", h.Value)

@@ -29,6 +29,11 @@ type Report struct {
 	Blocked       bool   // the message at the committed offset keeps failing
 	IgnoresSweeps bool   // rows that were deleted without a message stay in the destination
 	OwnOffsets    bool   // the offsets that count are in the application's database
+
+	// OnChange says that the handler acts on changes, which no rebuild brings back. It has had the
+	// messages before ReadTo, so a committed offset beyond that is somebody's skip.
+	OnChange bool
+	ReadTo   int64
 }
 
 // The names of the further words. They are stored in Kafka.
@@ -40,6 +45,7 @@ const (
 	wordBlocked       = "blocked"
 	wordIgnoresSweeps = "ignores-sweeps"
 	wordOwnOffsets    = "own-offsets"
+	wordOnChange      = "on-change"
 )
 
 func (r Report) String() string {
@@ -57,6 +63,7 @@ func (r Report) String() string {
 	add(r.Blocked, wordBlocked)
 	add(r.IgnoresSweeps, wordIgnoresSweeps)
 	add(r.OwnOffsets, wordOwnOffsets)
+	add(r.OnChange, wordOnChange+"="+strconv.FormatInt(r.ReadTo, 10))
 	return text
 }
 
@@ -104,6 +111,9 @@ func (r *Report) setWord(word string) {
 		r.IgnoresSweeps = true
 	case wordOwnOffsets:
 		r.OwnOffsets = true
+	case wordOnChange:
+		r.OnChange = true
+		r.ReadTo = max(0, offset)
 	}
 }
 

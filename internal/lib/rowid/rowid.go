@@ -13,6 +13,8 @@ import (
 	"reflect"
 	"strconv"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // Key returns the message key of a row: the text of its one column, or a JSON array of several.
@@ -48,6 +50,33 @@ func Payload(id any) ([]byte, error) {
 	return append(payload, '}'), nil
 }
 
+// Column is a column of a row, with its value as a message has it.
+type Column struct {
+	Name string
+	JSON []byte
+}
+
+// AppendName appends the column's name and a colon.
+func (c Column) AppendName(dst []byte) []byte { return append(appendString(dst, c.Name), ':') }
+
+// Columns returns the columns of a struct. It is the inverse of consumer.Payload.
+func Columns(row any) ([]Column, error) {
+	value := reflect.ValueOf(row)
+	if value.Kind() != reflect.Struct {
+		return nil, fmt.Errorf("the row is a %T, but must be a struct with a field for each column", row)
+	}
+
+	columns, err := fieldsOf(value, newNullableColumn)
+	return slicesx.Map(columns, func(c column) Column { return Column{c.name, c.appendJSON(nil)} }), err
+}
+
+func newNullableColumn(name string, value reflect.Value) (column, error) {
+	if value.Kind() == reflect.Pointer && value.IsNil() {
+		return column{name, "null", false}, nil
+	}
+	return newColumn(name, reflect.Indirect(value))
+}
+
 type column struct {
 	name, text string
 	isString   bool // in JSON
@@ -78,7 +107,10 @@ func columnsOf(id any) ([]column, error) {
 		c, err := newColumn("id", value)
 		return []column{c}, err
 	}
+	return fieldsOf(value, newColumn)
+}
 
+func fieldsOf(value reflect.Value, newColumn func(string, reflect.Value) (column, error)) ([]column, error) {
 	var columns []column
 	for field, part := range value.Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
@@ -86,7 +118,7 @@ func columnsOf(id any) ([]column, error) {
 			continue
 		}
 		if !field.IsExported() {
-			return nil, fmt.Errorf("field %s of the id type %T is not exported", field.Name, id)
+			return nil, fmt.Errorf("field %s of the type %s is not exported", field.Name, value.Type())
 		}
 
 		c, err := newColumn(cmp.Or(name, field.Name), part)
@@ -97,7 +129,7 @@ func columnsOf(id any) ([]column, error) {
 	}
 
 	if len(columns) == 0 {
-		return nil, fmt.Errorf("the id type %T has no fields", id)
+		return nil, fmt.Errorf("the type %s has no fields", value.Type())
 	}
 	return columns, nil
 }
