@@ -98,3 +98,24 @@ func TestBuilders_DriveEveryFunctionOfSync(t *testing.T) {
 		t.Errorf("got the versions %d, want the last between those before and after the call of Sweep", versions)
 	}
 }
+
+func TestWithPayload_IsReadByPayloadAndID(t *testing.T) {
+	type row struct {
+		ID     int64   `json:"id"`
+		Title  string  `json:"title"`
+		Parent *int64  `json:"parent_id"`
+		Price  float64 `json:"price"`
+	}
+	want := row{ID: 7, Title: `a "<b>"`, Price: 9.5}
+	m := consumertest.WithPayload(consumertest.Change("pages", "public.pages", 7), want)
+
+	if want := `{"id":7,"title":"a \"<b>\"","parent_id":null,"price":9.5}`; string(m.Value) != want {
+		t.Errorf("got %s, want %s", m.Value, want)
+	}
+
+	got, payloadErr := consumer.Payload[row](&m)
+	id, idErr := consumer.ID[int64](&m)
+	if got != want || id != 7 || payloadErr != nil || idErr != nil {
+		t.Errorf("got %+v (%v) and the id %d (%v), want %+v", got, payloadErr, id, idErr, want)
+	}
+}

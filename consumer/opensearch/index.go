@@ -43,6 +43,9 @@ type Config struct {
 	TLS                *tls.Config // for a private CA or a client certificate
 	// Sign is called with each complete request and its body, as for AWS's signatures.
 	Sign func(ctx context.Context, request *http.Request, body []byte) error
+	// Transport sends the requests instead of the network, as consumertest.SearchEngine does in a
+	// test. TLS then has no effect.
+	Transport http.RoundTripper
 }
 
 // Index holds one document for each row. K is the type of the rows' ids, as for consumer.ID, and a
@@ -67,6 +70,9 @@ func New[K comparable, Row any](cfg Config) (*Index[K, Row], error) {
 	}
 
 	client := &engine.Client{URL: cfg.URL, HTTP: engine.NewHTTPClient(cfg.TLS), Authorize: cfg.authorize, Explain: cfg.explain}
+	if cfg.Transport != nil {
+		client.HTTP.Transport = cfg.Transport
+	}
 	return &Index[K, Row]{cfg: cfg, client: client}, nil
 }
 

@@ -52,11 +52,10 @@ func newScripted(t *testing.T, s script) *Index[int, row] {
 
 func newUnprepared(t *testing.T, s script) *Index[int, row] {
 	t.Helper()
-	ix, err := New[int, row](Config{URL: "http://search.example", Index: "p"})
+	ix, err := New[int, row](Config{URL: "http://search.example", Index: "p", Transport: s})
 	if err != nil {
 		t.Fatal(err)
 	}
-	ix.client.HTTP.Transport = s
 	return ix
 }
 
