@@ -237,6 +237,8 @@ type publisher struct {
 	rows            *rowCounter
 	visibility      *visibilityWatch
 
+	ordinals ordinals
+
 	msgs []kafkasync.Message
 	buf  route.Buffer
 }
@@ -265,6 +267,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.buildMessages(b, writers); err != nil {
 		return err
 	}
+	p.ordinals.assign(p.msgs)
 	if !p.buf.TouchQueries.Empty() {
 		p.touch.add(&p.buf.TouchQueries)
 		p.status.recordTouches(b)
