@@ -141,6 +141,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 			"-cascade-rows 60000 -cascade-for 1s", []string{
 			"| 10.0 rows read; ", " followed, 0 missed |", "| left to a gap after 50001 rows read; ",
 		}},
+		{"track", "-rest 0 -only track -rows 2000 -rounds 1", []string{"| no `track` | ", "| two tracked columns | "}},
 		{"attach", "-rest 0 -only attach -attach-to 5000 -attach-rows 700", []string{
 			"| only the parent | 700 | 0 | ", "| each partition | 700 | 0 | ",
 		}},

@@ -38,7 +38,7 @@
 //
 // These hold the parts:
 //
-//   - stream: readers, commit, backfill, latency, sustained
+//   - stream: readers, commit, backfill, latency, sustained, track
 //   - cluster: cluster, delays
 //   - stores: stores, indexers, edits, background, embeddings, table, many, restarts, tenants
 //   - busy: busy, reindex, replica

@@ -62,6 +62,7 @@ func (o *options) parts() []part {
 		{name: stream.PartLatency, benchmark: rounds, possible: o.Latency > 0, leads: true, peer: program.Debezium},
 
 		{name: stream.PartSustained, benchmark: &o.sustained, possible: true, when: ifAlone, peer: program.Debezium},
+		{name: "track", benchmark: stream.Tracking{}, possible: true, when: ifAlone},
 
 		{name: "table", benchmark: stores.Table{}, possible: hasShop},
 		{name: "cluster", benchmark: cluster.Comparison{Options: &o.cluster}, possible: hasCluster, leads: true, peer: program.Debezium},
@@ -102,7 +103,7 @@ func partNames(parts []part) []string {
 // usesProducts reports whether a part uses the rows of the table "products".
 func (o *options) usesProducts() bool {
 	return slices.ContainsFunc(o.selectedParts(), func(p part) bool {
-		return p.benchmark == &o.rounds || p.benchmark == &o.sustained
+		return p.benchmark == &o.rounds || p.benchmark == &o.sustained || p.benchmark == stream.Tracking{}
 	})
 }
 

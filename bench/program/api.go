@@ -62,7 +62,7 @@ func (k *Kafkasync) Call(ctx context.Context, method, path string, payload, resp
 }
 
 func (k *Kafkasync) send(ctx context.Context, method, path string, body []byte) (int, []byte, error) {
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+k.address+path, bytes.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+k.Address()+path, bytes.NewReader(body))
 	if err != nil {
 		return 0, nil, fmt.Errorf("asking kafkasync: %w", err)
 	}

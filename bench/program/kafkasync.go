@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
@@ -43,7 +45,8 @@ const NoReplicas = "settings.json"
 type Kafkasync struct {
 	Program
 
-	address string // of the first node's HTTP server
+	config    Config
+	addresses []string // the first is that of the first node's HTTP server
 }
 
 // NewKafkasync gives the nodes free addresses, and writes the config file.
@@ -57,23 +60,26 @@ func NewKafkasync(ctx context.Context, binary, parent string, c Config) (*Kafkas
 		}
 	}
 
-	text, err := c.encode(addresses)
-	if err != nil {
-		return nil, fmt.Errorf("encoding the config file: %w", err)
-	}
-
-	p, err := New(binary, parent, map[string]string{
-		"kafkasync.yaml": string(text),
-		NoReplicas:       `{"settings": {"number_of_replicas": 0}}`,
-	})
+	p, err := New(binary, parent, map[string]string{NoReplicas: `{"settings": {"number_of_replicas": 0}}`})
 	if err != nil {
 		return nil, err
 	}
-	return &Kafkasync{*p, addresses[0]}, nil
+
+	k := &Kafkasync{*p, c, addresses}
+	return k, k.RewriteConfig()
+}
+
+// RewriteConfig writes the config file, with any changes to the Keys in its Config.
+func (k *Kafkasync) RewriteConfig() error {
+	text, err := k.config.encode(k.addresses)
+	if err != nil {
+		return fmt.Errorf("encoding the config file: %w", err)
+	}
+	return os.WriteFile(filepath.Join(k.dir, "kafkasync.yaml"), text, 0o600)
 }
 
 // Address returns that of the first node's HTTP server.
-func (k *Kafkasync) Address() string { return k.address }
+func (k *Kafkasync) Address() string { return k.addresses[0] }
 
 // encode returns the config file as JSON, which is also YAML.
 func (c Config) encode(addresses []string) ([]byte, error) {

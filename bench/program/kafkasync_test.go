@@ -38,9 +38,9 @@ func TestNewKafkasync_WritesFileThatKafkasyncAccepts(t *testing.T) {
 		if nodes != nil {
 			address = c.Cluster.Nodes[0].HTTP
 		}
-		if address != k.address || c.Pipelines[0].Name != "shop" || c.Stores[0].Query != query {
+		if address != k.Address() || c.Pipelines[0].Name != "shop" || c.Stores[0].Query != query {
 			t.Errorf("got the address %s, the pipeline %s and the query %s, want %s, shop and %s",
-				address, c.Pipelines[0].Name, c.Stores[0].Query, k.address, query)
+				address, c.Pipelines[0].Name, c.Stores[0].Query, k.Address(), query)
 		}
 	}
 }

@@ -18,6 +18,7 @@ type pipeline struct {
 
 	node        *program.Kafkasync
 	name, topic string
+	rule        program.Keys // of the products
 }
 
 // newPipeline writes the config file. rules follow the rule for the products.
@@ -37,7 +38,7 @@ func newPipeline(ctx context.Context, r *rig.Rig, name, topic string, rules ...p
 		config.Registry = program.Keys{"url": r.Registry.URL()}
 	}
 
-	p := &pipeline{Rig: r, name: name, topic: topic}
+	p := &pipeline{Rig: r, name: name, topic: topic, rule: products}
 	p.node, err = r.NewKafkasync(ctx, config)
 	return p, err
 }
