@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/source"
@@ -70,15 +71,14 @@ func (s *sandbox) wantCheckFailure(t *testing.T, parts ...string) {
 	checkContains(t, "check", out, parts...)
 }
 
-func startTracking(t *testing.T, db *sourceDB, rule string) (*sandbox, *node, *trackedTopic) {
+func startTracking(t *testing.T, db *sourceDB, rule string) (*sandbox, *trackedTopic) {
 	topic := &trackedTopic{brokers: devtest.Kafka(t).Brokers(), name: devtest.Topic(t)}
 	rules := fmt.Sprintf("- {match: %s.orders, topic: %s, delay: 0, %s}", db.schema, topic.name, rule)
 
 	s := newSandbox(t, raceBuild, kafkaSection(topic.brokers, 1), withBackfill(db.pipeline(rules)))
-	n := s.start(t)
-	n.awaitState(t, "streaming")
+	s.start(t).awaitState(t, "streaming")
 	topic.wantNext(t, "sweep")
-	return s, n, topic
+	return s, topic
 }
 
 func TestTrack_ReportsEachChangeOrResendsOnce(t *testing.T) {
@@ -100,7 +100,7 @@ func TestTrack_ReportsEachChangeOrResendsOnce(t *testing.T) {
 			db.exec("CREATE TABLE orders (id int PRIMARY KEY, slug " + text + ", state varchar(9), views int, n int)")
 			db.exec(log)
 			db.exec("INSERT INTO orders VALUES (1, " + large + ", 'open', 0, 0)")
-			s, _, topic := startTracking(t, db, "track: [slug, state], ignore: [views, state]")
+			s, topic := startTracking(t, db, "track: [slug, state], ignore: [views, state]")
 
 			db.exec("UPDATE orders SET state = 'paid'; UPDATE orders SET views = 1; UPDATE orders SET n = 1; " +
 				"INSERT INTO orders VALUES (2, 'a', NULL, 0, 0); UPDATE orders SET id = 3 WHERE id = 2; DELETE FROM orders WHERE id = 3")
@@ -132,6 +132,24 @@ func TestTrack_ReportsEachChangeOrResendsOnce(t *testing.T) {
 	}
 }
 
+func TestTrack_NeedsOnlyIdentityIndex(t *testing.T) {
+	tier.Set(t, tier.Repair)
+	t.Parallel()
+
+	db := newPostgresDB(t)
+	db.exec(`CREATE TABLE orders (id int PRIMARY KEY, slug text NOT NULL, n int); INSERT INTO orders VALUES (1, 'a');
+		CREATE UNIQUE INDEX tracked ON orders (id, slug); ALTER TABLE orders REPLICA IDENTITY USING INDEX tracked`)
+	s, topic := startTracking(t, db, "track: [slug]")
+
+	db.exec("UPDATE orders SET n = 1; UPDATE orders SET slug = 'b'; DELETE FROM orders")
+	topic.wantNext(t, "u 1", `u 1 {"slug":["a","b"]}`, `d 1 {"slug":["b",null]}`)
+
+	awaitDrained(t, db.url, "kafkasync_"+db.name)
+	if gaps := slices.DeleteFunc(s.gaps(t), func(g api.Gap) bool { return g.IsInitialSnapshot() }); len(gaps) > 0 {
+		t.Errorf("got the gaps %+v, want none", gaps)
+	}
+}
+
 // The stream is not told when a partition without further rows gets another replica identity.
 func TestTrack_RecoversOnceEachPartitionLogsOldValues(t *testing.T) {
 	tier.Set(t, tier.Repair)
@@ -141,7 +159,7 @@ func TestTrack_RecoversOnceEachPartitionLogsOldValues(t *testing.T) {
 	db.exec(`CREATE TABLE orders (id int PRIMARY KEY, state text) PARTITION BY RANGE (id);
 		CREATE TABLE orders_1 PARTITION OF orders FOR VALUES FROM (1) TO (2); ALTER TABLE orders_1 REPLICA IDENTITY FULL;
 		CREATE TABLE orders_2 PARTITION OF orders DEFAULT; INSERT INTO orders VALUES (1), (2)`)
-	s, _, topic := startTracking(t, db, "track: [state]")
+	s, topic := startTracking(t, db, "track: [state]")
 
 	db.exec("UPDATE orders SET state = 'open' WHERE id = 1; UPDATE orders SET state = 'open' WHERE id = 2")
 	topic.wantNext(t, `u 1 {"state":[null,"open"]}`, "u 2")
@@ -163,7 +181,7 @@ func TestTrack_CascadeReportsOnlyItsOwnChange(t *testing.T) {
 		CREATE TABLE orders (id int PRIMARY KEY, state text, listing int, buyer int,
 			FOREIGN KEY (listing) REFERENCES parents (id) ON DELETE SET NULL, FOREIGN KEY (buyer) REFERENCES parents (id) ON DELETE CASCADE);
 		INSERT INTO orders VALUES (1, 'open', 1, 2)`)
-	_, _, topic := startTracking(t, db, "track: [state, listing]")
+	_, topic := startTracking(t, db, "track: [state, listing]")
 
 	db.exec("BEGIN; DELETE FROM parents WHERE id = 1; UPDATE orders SET state = 'paid'; COMMIT")
 	topic.wantNext(t, `u 1 {"state":["open","paid"]}`, `u 1 {"listing":[1,null]}`, "u 1")

@@ -152,7 +152,7 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 	fix, closing := step.Prose("wait: a backfill will resend the table"), true
 	switch {
 	case g.AwaitsTracking():
-		fix = "apply the fix that this command prints; the table is resent afterwards: " + step.Command("kafkasync check")
+		fix = "apply the fix that this command prints; the table can be resent afterwards: " + step.Command("kafkasync check")
 		closing = false
 	case g.To == "":
 		fix = "wait until the table is captured again, and a backfill resends it; if it is not fully published, fix that first"

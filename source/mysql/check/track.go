@@ -29,6 +29,10 @@ func (c *tableChecker) checkTrackedColumns(t *catalog.Table) {
 // TrackingFault returns why the binlog does not show each change of a table's tracked columns, or
 // nil.
 func TrackingFault(sel source.Selector, f server.Facts, t *catalog.Table) *kafkasync.Fault {
+	tracked := sel.TrackedColumns(t.FullName)
+	if len(tracked) == 0 {
+		return nil
+	}
 	if fault := source.MissingTrackedColumnsFault(sel, t.FullName, t.ColumnNames()); fault != nil {
 		return fault
 	}
@@ -58,7 +62,7 @@ func TrackingFault(sel source.Selector, f server.Facts, t *catalog.Table) *kafka
 			faults.Fix{Text: untrack + ", and track those from which it is computed"},
 		},
 	} {
-		names := slicesx.Filter(sel.TrackedColumns(t.FullName), func(name string) bool { return obstacle.applies(t.Column(name)) })
+		names := slicesx.Filter(tracked, func(name string) bool { return obstacle.applies(t.Column(name)) })
 		if len(names) == 0 {
 			continue
 		}
