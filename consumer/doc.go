@@ -1,7 +1,8 @@
 // Package consumer keeps an application's own data store in sync with a database. It consumes
 // kafkasync's topics and passes their messages to a [Handler]. [Sync] is a Handler that loads,
-// upserts and deletes the rows of one table. [Tables] combines the handlers of several tables, and
-// [Pipelines] those of several databases. The package needs no database driver.
+// upserts and deletes the rows of one table. [OnChange] is one for effects, which gets the old and
+// new values of tracked columns. [Tables] combines the handlers of several tables, and [Pipelines]
+// those of several databases. The package needs no database driver.
 //
 //	group -> partitions -> batch, each row once -> Handler -> committed offset
 //
@@ -28,7 +29,7 @@
 //  2. The group assigns the message's partition to this process. Reading starts at the committed
 //     offset, or at Config.Start if there is none (start.go).
 //  3. The message is read together with the others that have arrived (partition.go). Of several
-//     messages about one product, the batch keeps only the newest (batch.go).
+//     messages about one product, the batch keeps only the newest (batch.go, merge.go).
 //  4. A goroutine for the partition takes the batch (worker.go). It waits for a free slot (gate.go)
 //     and, with Config.Primary, until the update is visible in the database (primary.go).
 //  5. The handler is called. Sync decodes the id (id.go), loads the product, and upserts it with
@@ -55,6 +56,7 @@
 // Read config.go, and then the files in the order above. The others can be read on their own:
 //
 //   - tables.go, pipelines.go, dispatch.go: one batch for several handlers
+//   - on_change.go and the other on_change files: [OnChange]; row.go: its values, and [Payload]
 //   - sync_isolate.go, sync_collate.go: rows that cannot be loaded, and ids in another spelling
 //   - offsets.go: offsets in the application's database
 //   - overtake.go: small transactions ahead of a backlog

@@ -44,6 +44,7 @@ type fixture struct {
 	programs []*devstack.Program
 
 	bigint string // the pipeline's key
+	rules  string // its key tables
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -53,32 +54,46 @@ func newFixture(t *testing.T) *fixture {
 
 func newFixtureWithBigint(t *testing.T, bigint string) *fixture {
 	t.Helper()
+	w := prepareFixture(t, "./searchindex", "./cache", "./indexer")
+	w.bigint = bigint
+	w.rules = w.productRules(t)
+
+	w.createTables(t)
+	w.startNode(t)
+	return w
+}
+
+// prepareFixture builds the node and some examples, and connects to an empty database.
+func prepareFixture(t *testing.T, examples ...string) *fixture {
+	t.Helper()
 	w := &fixture{
-		bigint:  bigint,
+		bigint:  "number",
 		bin:     t.TempDir(),
 		url:     devtest.Database(t),
 		brokers: devtest.Kafka(t).Brokers(),
 		topic:   strings.ToLower(devtest.Topic(t)), // also the name of an index
 	}
 	build(t, "..", w.bin, "./cmd/kafkasync")
-	build(t, ".", w.bin, "./searchindex", "./cache", "./indexer")
+	build(t, ".", w.bin, examples...)
 
 	var err error
 	if w.primary, err = pgxpool.New(t.Context(), w.url); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(w.primary.Close)
-	w.createTables(t)
+	return w
+}
 
-	w.address = w.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
-		w.config = w.writeConfig(t, dir, ports[0])
-		return []string{filepath.Join(w.bin, "kafkasync"), "run", "-c", w.config}
+func (f *fixture) startNode(t *testing.T) {
+	t.Helper()
+	f.address = f.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
+		f.config = f.writeConfig(t, dir, ports[0])
+		return []string{filepath.Join(f.bin, "kafkasync"), "run", "-c", f.config}
 	}, respondsAt("/healthz")).Addr()
-	w.eventually(t, func() string {
-		state, err := w.state(t.Context())
+	f.eventually(t, func() string {
+		state, err := f.state(t.Context())
 		return problem(err, state == "streaming", "got the state %s, want streaming", state)
 	})
-	return w
 }
 
 // build builds programs of a module of this repository into dir.
@@ -100,16 +115,19 @@ func (f *fixture) createTables(t *testing.T) {
 	f.exec(t, "CREATE TABLE offers (id bigint PRIMARY KEY)") // shares the topic of products
 }
 
+func (f *fixture) productRules(t *testing.T) string {
+	t.Helper()
+	rules := strings.Replace(string(readmeBlock(t, "yaml")), "- match: public.products\n",
+		fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", f.topic, delay), 1)
+	rules += fmt.Sprintf("      - {match: public.offers, topic: %s, delay: %s}\n", f.topic, delay)
+	return strings.Replace(rules, "- match: public.categories\n",
+		"- match: public.categories\n        topic: "+f.topic+"-categories\n", 1)
+}
+
 // writeConfig writes the node's config file and returns its path.
 func (f *fixture) writeConfig(t *testing.T, dir string, port int) string {
 	t.Helper()
 	path := filepath.Join(dir, "kafkasync.yaml")
-	rules := strings.Replace(string(readmeBlock(t, "yaml")), "- match: public.products\n",
-		fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", f.topic, delay), 1)
-	rules += fmt.Sprintf("      - {match: public.offers, topic: %s, delay: %s}\n", f.topic, delay)
-	rules = strings.Replace(rules, "- match: public.categories\n",
-		"- match: public.categories\n        topic: "+f.topic+"-categories\n", 1)
-
 	text := fmt.Sprintf(`
 name: %.40s
 data_dir: %s
@@ -122,7 +140,7 @@ pipelines:
     bigint: %s
     source:
       postgres: {url: %q}
-%s`, f.topic, filepath.Join(dir, "data"), port, f.brokers, f.bigint, f.url, rules)
+%s`, f.topic, filepath.Join(dir, "data"), port, f.brokers, f.bigint, f.url, f.rules)
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -132,7 +150,13 @@ pipelines:
 // readmeBlock returns the README's first code block in a language, so that the README is tested.
 func readmeBlock(t *testing.T, language string) []byte {
 	t.Helper()
-	_, after, _ := bytes.Cut(readFile(t, "README.md"), []byte("```"+language+"\n"))
+	return readmeBlockAfter(t, "", language)
+}
+
+func readmeBlockAfter(t *testing.T, heading, language string) []byte {
+	t.Helper()
+	_, section, _ := bytes.Cut(readFile(t, "README.md"), []byte(heading))
+	_, after, _ := bytes.Cut(section, []byte("```"+language+"\n"))
 	text, _, found := bytes.Cut(after, []byte("```"))
 	if !found {
 		t.Fatalf("the README has no block of %s", language)

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/typo"
 	"github.com/kafkasync/kafkasync/source"
@@ -77,6 +78,8 @@ type rowStory struct {
 	partitions []consumer.PartitionLag
 	messages   []kafkasync.Message // the newest, oldest first
 	letters    []consumer.DeadLetter
+	// changesTopic is the dead-letter topic that has open changes of the row, if one does.
+	changesTopic string
 
 	pipeline    string // of the table's last message; "" if there was none
 	otherTables map[string]bool
@@ -162,6 +165,9 @@ func (s *rowStory) gatherDeadLetters(cmd *cobra.Command, c consumer.Config) erro
 			// A failed truncate or sweep concerns every row.
 			if d.Consumer == s.consumer && isOfTable && (string(d.Key) == s.key || d.Key == nil || d.IsSweep()) {
 				s.letters = append(s.letters, *d)
+				if d.ChangeID != "" {
+					s.changesTopic = topic
+				}
 			}
 			return nil
 		})
@@ -195,6 +201,11 @@ func (s *rowStory) verdict() string {
 }
 
 func (s *rowStory) resendCommand() string {
+	if s.changesTopic != "" { // a backfill has no changes
+		redrive := quote.Kafkasync("dlq redrive", s.changesTopic).WithFlag("--consumer", s.consumer).WithFlag("--key", s.key)
+		return redrive.WithFlagIf(true, "--yes").String()
+	}
+
 	resend := api.StartBackfill{Pipeline: cmp.Or(s.pipeline, "PIPELINE"), Table: source.PatternOf(s.table), IDs: []string{s.key}, For: s.consumer}
 	return resend.CommandLine()
 }

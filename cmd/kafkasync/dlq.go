@@ -135,7 +135,7 @@ func newDLQListCmd() *cobra.Command {
 		Long: `Prints the newest dead letter of each row that has neither succeeded since nor been
 discarded: the time, the consumer, the original topic, partition and offset, the key, the
 value, the number of attempts and the error. The records of other programs are skipped;
-their count is printed to standard error.`,
+their count is printed to standard error. A consumer.OnChange has a letter for each change.`,
 		Example: `  kafkasync dlq list products-dead
   kafkasync dlq list products-dead --consumer indexer --since 2026-11-30T08:00:00Z --json`,
 		Args:              requireArgs("TOPIC"),
@@ -171,7 +171,7 @@ func newDLQRedriveCmd() *cobra.Command {
 		Long: `Resends the messages that 'dlq list' shows, byte for byte, to their original topics, where
 every consumer receives them. Some consumers then handle an id twice, which is harmless. A
 row stays open until its message has succeeded. Without --yes, the command only lists the
-messages.`,
+messages. Those of a consumer.OnChange reach only that consumer.`,
 		Example: `  kafkasync dlq redrive products-dead --consumer indexer
   kafkasync dlq redrive products-dead --topic products --limit 100 --yes`,
 		Args:              requireArgs("TOPIC"),
@@ -215,12 +215,26 @@ func (f *dlqFlags) writeDeadLetter(w io.Writer, d *consumer.DeadLetter) error {
 		key, value = "(sweep)", "-"
 	}
 
+	if changes := changesOf(d); changes != nil {
+		value += "  changes " + quoteIfUnprintable(changes)
+	}
+
 	reason := quoteIfUnprintable([]byte(strings.Join(strings.Fields(d.Error), " ")))
 	_, err := fmt.Fprintf(w, "%s  %s  %s %d@%d  %s  %s  %s  %s\n",
 		d.At.UTC().Format(timeLayoutMillis), quoteIfUnprintable([]byte(d.Consumer)),
 		quoteIfUnprintable([]byte(d.Topic)), d.SourcePartition, d.SourceOffset,
 		key, value, formatAttempts(d.Attempts), reason)
 	return err
+}
+
+// changesOf returns a letter's header "changes", or nil.
+func changesOf(d *consumer.DeadLetter) []byte {
+	for _, h := range d.Headers {
+		if h.Key == "changes" {
+			return h.Value
+		}
+	}
+	return nil
 }
 
 func formatAttempts(n int) string {
@@ -242,6 +256,9 @@ type deadLetterJSON struct {
 	Attempts  int             `json:"attempts"`
 	Error     string          `json:"error"`
 	Sweep     bool            `json:"sweep,omitempty"` // a sweep has failed, and not the row of Key
+
+	Changes  json.RawMessage `json:"changes,omitempty"`
+	ChangeID string          `json:"change_id,omitempty"` // only in the letter of an OnChange
 }
 
 func writeDeadLetterJSON(w io.Writer, d *consumer.DeadLetter) error {
@@ -258,7 +275,11 @@ func newDeadLetterJSON(d *consumer.DeadLetter) deadLetterJSON {
 		Attempts:  d.Attempts,
 		Error:     d.Error,
 		Sweep:     d.IsSweep(),
+		ChangeID:  d.ChangeID,
 	}
 	line.Key, line.Value = keyAndValueForJSON(d.Key, d.Value)
+	if changes := changesOf(d); changes != nil {
+		_, line.Changes = keyAndValueForJSON(nil, changes)
+	}
 	return line
 }

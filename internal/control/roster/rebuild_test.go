@@ -266,3 +266,24 @@ func TestRoster_CompletesOperatorsRebuildWithDroppedTables(t *testing.T) {
 		f.expectReport("")
 	})
 }
+
+func TestRoster_RebuildsOnChangeOnlyForLossThatItCannotSee(t *testing.T) {
+	onChange := func(running bool, at offsets) kafka.Group {
+		return reporting(indexerGroup(running, at), group.Report{OnChange: true})
+	}
+
+	withRebuilds(t, func(f *fixture) {
+		f.poll(PollEvery, onChange(false, offsets{0, 5, 9}))
+		f.poll(PollEvery, onChange(false, offsets{6, 5, 9}))
+		f.expectRebuilds(0, "a problem")
+
+		for range 3 {
+			f.poll(PollEvery, onChange(true, offsets{6, 9, 9}))
+		}
+		f.expectRebuilds(0, "nothing")
+
+		f.poll(PollEvery, onChange(false, offsets{6, 9, 7}))
+		f.poll(PollEvery, onChange(true, offsets{6, 9, 12}))
+		f.expectRebuilds(1, "rebuilding")
+	})
+}

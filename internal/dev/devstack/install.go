@@ -27,6 +27,7 @@ const (
 
 	ComponentIPRoute  Component = "iproute" // ip and ss
 	ComponentNftables Component = "nftables"
+	ComponentMusl     Component = "musl"    // a compiler for Alpine's C library
 	ComponentRsync    Component = "rsync"   // for Galera's state transfer
 	ComponentSystemd  Component = "systemd" // for systemd-analyze; no service is started
 	ComponentRedis    Component = "redis"   // Debian's package of the server
@@ -75,6 +76,7 @@ func installers() map[Component]installer {
 		ComponentKcat:           aptInstaller("kcat", "kcat"),
 		ComponentIPRoute:        aptInstaller("ip", "iproute2"),
 		ComponentNftables:       aptInstaller("nft", "nftables"),
+		ComponentMusl:           aptInstaller("musl-gcc", "musl-tools"),
 		ComponentRsync:          aptInstaller("rsync", "rsync"),
 		ComponentSystemd:        aptInstaller("systemd-analyze", "systemd"),
 		ComponentPerconaToolkit: aptInstaller("pt-online-schema-change", "percona-toolkit"),
