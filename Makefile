@@ -329,7 +329,7 @@ page: ## Checks the status page in Chromium, which has to be installed; screensh
 seeds: export GOFLAGS := $(call test_goflags,)
 seeds: ## The simulation of consumers with N=2000 fresh seeds; it continues after a failure
 	go test -vet=off -c -o bin/consumers.test ./internal/dev/sim/consumers
-	internal/dev/sim/consumers/seeds.sh bin/consumers.test $(or $(N),2000) .cache/seeds
+	internal/dev/sim/consumers/seeds.sh bin/consumers.test $(or $(N),2000) .cache/seeds $(RUN)
 
 fuzz: ## Every fuzz target in turn, for T=30s each
 	@grep -rno --include='*_test.go' '^func Fuzz[A-Za-z0-9_]*' . | sed -E 's|/[^/]*:[0-9]+:func | |' | \

@@ -120,14 +120,14 @@ func TestInvalidator_EvictsOldSlugsAndParents(t *testing.T) {
 	awaitLeft()
 }
 
-// webhook records the orders of the calls that it has accepted.
-type webhook struct {
+// shipmentHook records the orders of the calls that it has accepted.
+type shipmentHook struct {
 	mu      sync.Mutex
 	orders  []string
 	refused string
 }
 
-func (w *webhook) ServeHTTP(response http.ResponseWriter, r *http.Request) {
+func (w *shipmentHook) ServeHTTP(response http.ResponseWriter, r *http.Request) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
@@ -138,13 +138,13 @@ func (w *webhook) ServeHTTP(response http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (w *webhook) refuse(order string) {
+func (w *shipmentHook) refuse(order string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.refused = order
 }
 
-func (w *webhook) calls() string {
+func (w *shipmentHook) calls() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return strings.Join(slices.Sorted(slices.Values(w.orders)), " ")
@@ -156,7 +156,7 @@ func TestNotifier_AnnouncesEachShipmentOnce(t *testing.T) {
 		"INSERT INTO orders VALUES (1, 'shipped'), (2, 'open'), (3, 'open'), (4, 'open'), (5, 'open')")
 	announced := f.startRedis(t)
 
-	hook := new(webhook)
+	hook := new(shipmentHook)
 	server := httptest.NewServer(hook)
 	t.Cleanup(server.Close)
 

@@ -57,6 +57,7 @@ type change struct {
 	op       kafkasync.Op
 	key, old []int64
 	text     string
+	oldText  string
 }
 
 // NewMemory returns an empty database whose batches have at most limit changes. hook, which may be
@@ -137,7 +138,11 @@ func (m *Memory) Commit(tx Tx) {
 }
 
 func (s Step) rowChanges(table *source.Table) []change {
-	row := change{table: table, key: s.Row.Key, text: s.Row.Text}
+	row := change{table: table, key: s.Row.Key, text: s.Row.Text, oldText: s.OldText}
+	if s.OldText != "" {
+		row.old = s.Row.Key
+	}
+
 	switch s.Kind {
 	case Insert:
 		row.op = kafkasync.Created

@@ -94,6 +94,9 @@ func (c *change) toSourceChange(b *source.Batch, t *transaction, number int) sou
 	if c.old != nil {
 		out.Old = keyOnlyRow(b, c.table, c.old)
 	}
+	if c.old != nil && c.oldText != "" {
+		out.Old[len(c.old)] = source.Value{Kind: source.Text, Bytes: b.CopyToArena([]byte(c.oldText))}
+	}
 	return out
 }
 

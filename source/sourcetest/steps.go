@@ -59,6 +59,8 @@ type Step struct {
 	Row   Row
 	From  []int64
 	Count int
+	// OldText is the text that an update or a delete replaces. If it is set, Memory logs it.
+	OldText string
 }
 
 func insertItem(id int64, name string) Step { return Step{Kind: Insert, Row: ItemRow(id, name)} }

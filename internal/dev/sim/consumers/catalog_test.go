@@ -28,6 +28,8 @@ type catalog struct {
 	gaps    []source.Gap            // of DDL; they leave once they are stored
 	lastID  int64
 	changes int
+
+	journal journal
 }
 
 type tableState struct {
@@ -123,6 +125,7 @@ func (c *catalog) inserts(table string, count int) (tx sourcetest.Tx) {
 // commit applies a transaction of one table, which it creates if necessary. logged says whether the
 // change stream shows the transaction.
 func (c *catalog) commit(table string, tx sourcetest.Tx, logged bool) {
+	c.journal.note(table, tx, logged)
 	c.apply(table, tx)
 	if logged {
 		c.db.Commit(tx)
@@ -134,6 +137,7 @@ func (c *catalog) commit(table string, tx sourcetest.Tx, logged bool) {
 // commitInvisibly logs a transaction that no query sees until confirm is called.
 func (c *catalog) commitInvisibly(table string, tx sourcetest.Tx) (confirm func()) {
 	c.invisible.Store(table, true)
+	c.journal.note(table, tx, true)
 	show := c.db.CommitInvisibly(tx)
 
 	return func() {

@@ -5,5 +5,8 @@
 // (operator_test.go) and four judges watch (judges_test.go). A plan that fails is shrunk to the
 // events that matter (shrink_test.go), and is then kept as a named case in found_test.go.
 //
+// A second test adds a reader of tracked changes to each plan (notifier_test.go), with a judge of
+// its own (journal_test.go).
+//
 // To add an event, give it a kind, and a row in eventKinds.
 package consumers

@@ -210,7 +210,11 @@ func (w *world) judgeDelayMessages(status *api.Status) {
 
 func (w *world) judgeCost(status *api.Status) {
 	for _, r := range w.readers {
-		w.judgeLetters(r)
+		if r.notifier != nil {
+			w.judgeNotifierCost(r)
+		} else {
+			w.judgeLetters(r)
+		}
 	}
 
 	resends := 1 + len(w.readers) + w.operator.rebuilds // the initial snapshot, and the new readers

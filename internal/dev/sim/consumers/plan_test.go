@@ -28,6 +28,7 @@ type setup struct {
 	delayed     bool
 	resends     bool // notices: resend
 	slowPages   bool // changes overtake a backfill's page
+	tracked     bool // track: [name]
 
 	backfill backfill.AutoStartMode // "" stands for all
 	touch    touchForm
@@ -64,6 +65,8 @@ type readerSpec struct {
 	isolates    bool // Sync.Isolate
 	saysGone    bool // its Load returns consumer.TableGone
 	deadLetters bool
+
+	notifier *notifierSpec // a library reader with OnChanges instead of Syncs; nil for all others
 }
 
 // event is something that happens to the world. Each kind ignores the fields that it has no use
@@ -120,6 +123,9 @@ func (s setup) pipelineKeys() string {
 	if s.payload {
 		keys += ", payload: [id, name]"
 	}
+	if s.tracked {
+		keys += ", track: [name]"
+	}
 	if s.resends {
 		keys += ", notices: resend"
 	}
@@ -145,6 +151,9 @@ func (p plan) String() string {
 	for i, r := range p.readers {
 		fmt.Fprintf(&text, "reader %d: %s, starts at %s (fromReplica %t, isolates %t, saysGone %t, deadLetters %t)\n",
 			i, r.kind, r.startsAt, r.fromReplica, r.isolates, r.saysGone, r.deadLetters)
+		if r.notifier != nil {
+			fmt.Fprintf(&text, "  a notifier: %+v\n", *r.notifier)
+		}
 	}
 	for _, e := range p.events {
 		fmt.Fprintf(&text, "at %s: %s (lasts %s, table %d, reader %d, choice %d)\n", e.at, e.kind, e.lasts, e.table, e.reader, e.choice)

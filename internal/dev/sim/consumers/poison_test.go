@@ -146,6 +146,7 @@ func (w *world) redriveLetter(r *reader, letter *group.Record) error {
 	if w.catalog.wasDropped(m.Table) {
 		headers, _ := m.AppendHeaders(nil, nil)
 		closing := deadletter.Resolution(r.name, m.Topic, broker.Record{Key: m.Key, Value: m.Value, Headers: headers})
+		closing = deadletter.ForChange(closing, r.changeIDOfLetter(&m))
 		w.Kafka.Topics.Append(r.letterTopic(), 0, grouptest.Record{Key: closing.Key, Value: closing.Value, Headers: closing.Headers})
 		return nil
 	}

@@ -103,6 +103,10 @@ func (r *reader) runLibrary(ctx context.Context, broker sim.Broker) error {
 		cfg.DeadLetters, cfg.Retries = r.letterTopic(), 2
 	}
 
+	if r.notifier != nil {
+		r.makeNotifier(&cfg, handlers)
+	}
+
 	c, err := consumer.NewOn(cfg, broker)
 	if err != nil {
 		return err
@@ -160,6 +164,10 @@ func (r *reader) truncate(table string, version int64) {
 
 // difference returns how the reader's copy of a table differs from the rows, or nil.
 func (r *reader) difference(table string, want rows) error {
+	if r.notifier != nil {
+		return r.world.findMissedChange(table)
+	}
+
 	if err := difference(r.rowsOf(table), want); err != nil {
 		return fmt.Errorf("%s, in %s: %w", r.name, table, err)
 	}

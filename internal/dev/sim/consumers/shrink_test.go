@@ -16,10 +16,15 @@ import (
 // "3,11". Such a plan is not shrunk further.
 const eventsVariable = "TEST_EVENTS"
 
-// playSeed fails the test with the smallest plan that it finds for the same objection.
 func playSeed(t *testing.T, seed uint64) outcome {
 	t.Helper()
-	drawn := drawPlan(seed)
+	return playDrawn(t, seed, drawPlan(seed), "TestConsumers_PassJudgesWithFreshSeeds")
+}
+
+// playDrawn fails the test with the smallest plan that it finds for the same objection. repeatedBy
+// names the test that draws the plan from a seed.
+func playDrawn(t *testing.T, seed uint64, drawn plan, repeatedBy string) outcome {
+	t.Helper()
 	kept, isChosen := chosenEvents(t, len(drawn.events))
 
 	result := play(t, drawn.with(kept))
@@ -41,8 +46,8 @@ func playSeed(t *testing.T, seed uint64) outcome {
 	numbers := strings.Join(slicesx.Map(kept, strconv.Itoa), ",")
 	t.Log(result.log)
 	t.Errorf("seed %d: %s\n%s\nto repeat this, with goroutines in other orders:\n"+
-		"%s=%d %s=%s go test -run '^TestConsumers_PassJudgesWithFreshSeeds$' ./internal/dev/sim/consumers",
-		seed, result.verdict, drawn.with(kept), tier.SeedVariable, seed, eventsVariable, numbers)
+		"%s=%d %s=%s go test -run '^%s$' ./internal/dev/sim/consumers",
+		seed, result.verdict, drawn.with(kept), tier.SeedVariable, seed, eventsVariable, numbers, repeatedBy)
 	return result
 }
 

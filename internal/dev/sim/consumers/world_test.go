@@ -61,6 +61,7 @@ func play(t *testing.T, p plan) (result outcome) {
 		defer w.stopReaders()
 		defer func() { w.staging.shutdown() }()
 
+		w.catalog.journal.logsOldNames = p.tracked
 		w.begin()
 		w.run()
 		result = outcome{verdict: w.verdict.Load(), struck: w.struck, log: w.Log.String()}
