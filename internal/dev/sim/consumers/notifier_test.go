@@ -43,7 +43,7 @@ func (r *reader) makeNotifier(cfg *consumer.Config, handlers consumer.Tables) {
 }
 
 func (r *reader) onChangeOf(name string) consumer.Handler {
-	table := name
+	table := firstNameOf(name)
 	journal := &r.world.catalog.journal
 
 	return consumer.OnChange[int64, trackedName]{
@@ -121,7 +121,7 @@ func (w *world) skip(e event) (hasSkipped bool) {
 	}
 
 	g := w.Kafka.Topics.Group(r.name)
-	for _, topic := range w.plan.topics() {
+	for _, topic := range r.topics {
 		for _, p := range w.Kafka.Lag(r.name, topic) {
 			if p.Done >= p.Begin && p.Done < p.End {
 				report := g.CommittedMetadata(topic, p.Partition)
