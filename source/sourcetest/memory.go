@@ -57,6 +57,7 @@ type change struct {
 	op       kafkasync.Op
 	key, old []int64
 	text     string
+	oldText  string
 }
 
 // NewMemory returns an empty database whose batches have at most limit changes. hook, which may be
@@ -115,6 +116,16 @@ func (m *Memory) capturedTables() (captured []source.Coverage) {
 	return captured
 }
 
+// Rename gives a table another name in its later changes. A Row still calls it by its first name.
+func (m *Memory) Rename(table, to string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+
+	renamed := *m.tables[table]
+	renamed.Name = to
+	m.tables[table] = &renamed
+}
+
 // Commit appends a transaction to the log.
 func (m *Memory) Commit(tx Tx) {
 	m.mu.Lock()
@@ -137,7 +148,11 @@ func (m *Memory) Commit(tx Tx) {
 }
 
 func (s Step) rowChanges(table *source.Table) []change {
-	row := change{table: table, key: s.Row.Key, text: s.Row.Text}
+	row := change{table: table, key: s.Row.Key, text: s.Row.Text, oldText: s.OldText}
+	if s.OldText != "" {
+		row.old = s.Row.Key
+	}
+
 	switch s.Kind {
 	case Insert:
 		row.op = kafkasync.Created

@@ -34,6 +34,8 @@ func (p *Pipeline) streamChanges(
 	skipped := p.newSkippedRows(lease)
 	unknown := p.newUnknownChanges(lease)
 	visibility := newVisibilityWatch(p.cfg.NewVisibility(lease.Position), p.log)
+	p.status.setVisibilityWatch(visibility)
+	defer p.status.setVisibilityWatch(nil)
 
 	read := &reader{stream: stream, names: p.cfg.Names, status: p.status}
 	publish := &publisher{

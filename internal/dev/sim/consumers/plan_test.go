@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // plan is all that a seed decides. Any subset of its events is a valid plan too.
@@ -28,6 +29,7 @@ type setup struct {
 	delayed     bool
 	resends     bool // notices: resend
 	slowPages   bool // changes overtake a backfill's page
+	tracked     bool // track: [name]
 
 	backfill backfill.AutoStartMode // "" stands for all
 	touch    touchForm
@@ -64,6 +66,8 @@ type readerSpec struct {
 	isolates    bool // Sync.Isolate
 	saysGone    bool // its Load returns consumer.TableGone
 	deadLetters bool
+
+	notifier *notifierSpec // a library reader with OnChanges instead of Syncs; nil for all others
 }
 
 // event is something that happens to the world. Each kind ignores the fields that it has no use
@@ -114,26 +118,40 @@ func (s setup) topics() (topics []string) {
 	return slices.Compact(topics)
 }
 
-// pipelineKeys returns the setup's part of the config file.
-func (s setup) pipelineKeys() string {
-	keys := fmt.Sprintf("topic: %q, delay: %s, tombstones: %t", s.topicOf("{schema}."), s.delay(), s.compacted)
+// allTopics also has those that only renamed tables get.
+func (s setup) allTopics() []string {
+	topics := s.topics()
+	for _, table := range tableNames {
+		topics = slicesx.AppendNew(topics, s.topicOf(movedName(table)))
+	}
+	return topics
+}
+
+// pipelineKeys returns the setup's part of the config file. newRules holds the new names of the
+// tables that keep their topics by a rule.
+func (s setup) pipelineKeys(newRules map[string]string) string {
+	keys := fmt.Sprintf("delay: %s, tombstones: %t", s.delay(), s.compacted)
 	if s.payload {
 		keys += ", payload: [id, name]"
+	}
+	if s.tracked {
+		keys += ", track: [name]"
 	}
 	if s.resends {
 		keys += ", notices: resend"
 	}
 
 	var rules []string
-	if s.namedTables {
-		for _, table := range tableNames[:firstTables] {
-			rules = append(rules, fmt.Sprintf("{match: %s, %s}", table, keys))
+	for i, table := range tableNames {
+		if newRules[table] != "" || s.namedTables && i < firstTables {
+			rules = append(rules, fmt.Sprintf("{match: %s, topic: %s, %s}", cmp.Or(newRules[table], table), s.topicOf(table), keys))
 		}
 	}
-	rules = append(rules, fmt.Sprintf(`{match: "*.items", %s}`, keys))
+	rules = append(rules, fmt.Sprintf(`{match: "*.items", topic: %q, %s}`, s.topicOf("{schema}."), keys))
 
 	if s.touch != "" {
-		rules = append(rules, fmt.Sprintf("{match: %s, publish: false, touches: [{%s: %s}]}", linesTable, touchedTable, s.touch))
+		touched := cmp.Or(newRules[touchedTable], touchedTable)
+		rules = append(rules, fmt.Sprintf("{match: %s, publish: false, touches: [{%s: %s}]}", linesTable, touched, s.touch))
 	}
 
 	return fmt.Sprintf("tables: [%s]\n    backfill: %q", strings.Join(rules, ", "), cmp.Or(s.backfill, backfill.All))
@@ -145,6 +163,9 @@ func (p plan) String() string {
 	for i, r := range p.readers {
 		fmt.Fprintf(&text, "reader %d: %s, starts at %s (fromReplica %t, isolates %t, saysGone %t, deadLetters %t)\n",
 			i, r.kind, r.startsAt, r.fromReplica, r.isolates, r.saysGone, r.deadLetters)
+		if r.notifier != nil {
+			fmt.Fprintf(&text, "  a notifier: %+v\n", *r.notifier)
+		}
 	}
 	for _, e := range p.events {
 		fmt.Fprintf(&text, "at %s: %s (lasts %s, table %d, reader %d, choice %d)\n", e.at, e.kind, e.lasts, e.table, e.reader, e.choice)

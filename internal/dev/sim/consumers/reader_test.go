@@ -23,6 +23,10 @@ type reader struct {
 	world   *world
 	poisons poisons
 
+	// A deployment changes these, while the reader does not run.
+	names  []string // of the tables that it accepts
+	topics []string
+
 	offsets    map[rdkafka.PartitionKey]int64 // of an uncommitted reader
 	readTopics sync.Map                       // those in which a frozen reader has ever committed
 
@@ -93,14 +97,18 @@ func (r *reader) load(table string, ids []int64) (rows, error) {
 
 func (r *reader) runLibrary(ctx context.Context, broker sim.Broker) error {
 	handlers := consumer.Tables{}
-	for _, table := range tableNames {
-		handlers[table] = r.syncOf(table)
+	for _, name := range r.names {
+		handlers[name] = r.syncOf(name)
 	}
 
 	log := slog.New(slog.NewTextHandler(&r.world.Log, nil)).With("on", r.name)
-	cfg := consumer.Config{Name: r.name, Topics: r.world.plan.topics(), Logger: log}
+	cfg := consumer.Config{Name: r.name, Topics: r.topics, Logger: log}
 	if r.deadLetters {
 		cfg.DeadLetters, cfg.Retries = r.letterTopic(), 2
+	}
+
+	if r.notifier != nil {
+		r.makeNotifier(&cfg, handlers)
 	}
 
 	c, err := consumer.NewOn(cfg, broker)
@@ -110,9 +118,11 @@ func (r *reader) runLibrary(ctx context.Context, broker sim.Broker) error {
 	return c.Run(ctx, handlers)
 }
 
-func (r *reader) syncOf(table string) consumer.Handler {
+func (r *reader) syncOf(name string) consumer.Handler {
+	table := firstNameOf(name)
+
 	return consumer.Sync[int64, string]{
-		Table:   table,
+		Table:   name,
 		Isolate: r.isolates,
 		Load: func(_ context.Context, ids []int64) (rows, error) {
 			found, err := r.load(table, ids)
@@ -160,6 +170,10 @@ func (r *reader) truncate(table string, version int64) {
 
 // difference returns how the reader's copy of a table differs from the rows, or nil.
 func (r *reader) difference(table string, want rows) error {
+	if r.notifier != nil {
+		return r.world.findMissedChange(table)
+	}
+
 	if err := difference(r.rowsOf(table), want); err != nil {
 		return fmt.Errorf("%s, in %s: %w", r.name, table, err)
 	}
