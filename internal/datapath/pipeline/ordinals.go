@@ -32,7 +32,7 @@ func (o *ordinals) assign(msgs []kafkasync.Message) {
 
 func (o *ordinals) next(m *kafkasync.Message) uint32 {
 	if o.seen == nil || m.Pos != o.pos {
-		*o = ordinals{seed: maphash.MakeSeed(), pos: m.Pos, seen: map[uint64]uint32{}}
+		o.beginTransaction(m.Pos)
 	}
 
 	change := maphash.Comparable(o.seed, struct {
@@ -48,4 +48,14 @@ func (o *ordinals) next(m *kafkasync.Message) uint32 {
 
 	o.seen[change] = count + 1
 	return count
+}
+
+func (o *ordinals) beginTransaction(pos string) {
+	const small = 1000 // clearing a large map is slow even if it is nearly empty
+	if o.seen == nil || len(o.seen) > small {
+		*o = ordinals{seed: maphash.MakeSeed(), seen: map[uint64]uint32{}}
+	}
+
+	clear(o.seen)
+	o.pos = pos
 }
