@@ -20,7 +20,7 @@ import (
 // The gap ends once the database logs the values, and the pipeline has read the older log. So the
 // table is resent once, however long the cause has lasted.
 
-// untrackedPollInterval is how often the database is asked whether the cause of such a gap persists.
+// untrackedPollInterval is how often the database is asked whether such a cause persists.
 const untrackedPollInterval = 5 * time.Second
 
 // Tracking tells a pipeline when the changes of tracked columns can be known again.
