@@ -94,7 +94,7 @@ func (h *inRowOrder) attempt(ctx context.Context, m kafkasync.Message, row deadl
 type rowQueues map[uint64]int64
 
 func (q rowQueues) add(open *deadletter.Set, row deadletter.Row) {
-	if rank, _ := open.Rank(row); row.Queue != 0 && !q.hasEarlier(row, rank) {
+	if rank, _ := open.Rank(row); row.HoldsUp && !q.hasEarlier(row, rank) {
 		q[row.Queue] = rank
 	}
 }

@@ -212,8 +212,26 @@ func TestOnChange_ReplayKeepsPlaceOfDeadLetter(t *testing.T) {
 		e.fail()
 
 		k.Redrive(wantOpen(t, k, 2)...)
-		k.Redrive(wantOpen(t, k, 1)...)
 		e.want(t, "a1 a2")
+		wantOpen(t, k, 0)
+	})
+}
+
+func TestOnChange_OneRedriveServesChangesAndDelayMessages(t *testing.T) {
+	var e effects
+	e.fail("a1")
+	h := e.handler()
+	h.Delayed = true
+
+	Run(t, ordersConfig("dead"), h, func(k *Kafka) {
+		sent := k.Publish(stepOf("a", 1), stepOf("a", 2))
+		k.Pass(time.Hour)
+		k.Publish(Twin(sent[0]), stepOf("a", 3), Twin(sent[1]))
+		k.Redrive(wantOpen(t, k, 5)[0])
+		e.fail()
+
+		k.Redrive(wantOpen(t, k, 5)...)
+		e.want(t, "a1 a2 a1 a3 a2")
 		wantOpen(t, k, 0)
 	})
 }

@@ -58,12 +58,13 @@ func (p place) isAfter(other place) bool {
 }
 
 // letter stands for all letters of an open row. It is the one with the highest seq. That of a
-// change is the last one, with the lowest seq.
+// change is the first one, with the lowest seq.
 type letter struct {
 	place
 
 	consumer string
-	queue    uint64 // see Row
+	isChange bool
+	queue    uint64 // the Row.Queue in which it holds up later changes; 0 if it does not
 	seq      int64
 	since    int64 // when the row was opened, in Unix milliseconds
 }
@@ -89,7 +90,7 @@ func (s *Set) reset() {
 }
 
 func (s *Set) rowFor(of subject, seq int64) Row {
-	r := Row{ID: of.hash(s.seed), seq: seq}
+	r := Row{ID: of.hash(s.seed), HoldsUp: of.kind == change, seq: seq}
 	if of.kind == change || of.kind == delayedChange {
 		of.kind = row
 		of.value = nil
@@ -114,7 +115,7 @@ func (s *Set) apply(decoder *group.Decoder, partition int32, r *group.Record) {
 
 	switch {
 	case !d.isResolution:
-		s.add(about.ID, letter{place: at, consumer: d.consumer, queue: about.Queue, seq: about.seq, since: at.written})
+		s.add(about.ID, about.letterAt(at, d.consumer))
 	case d.message.Topic == allTopics:
 		s.closeAll(d.consumer, at)
 	default:
@@ -136,9 +137,12 @@ func (s *Set) add(id uint64, l letter) {
 		s.dropped[l.consumer] = l.place
 	case !isOpen:
 		s.put(id, l)
-	case l.queue != 0:
-		l.seq = min(l.seq, before.seq)
-		fallthrough
+	case l.isChange:
+		before.seq = min(l.seq, before.seq)
+		if before.partition == justSent {
+			before.place = l.place
+		}
+		s.put(id, before)
 	case l.seq >= before.seq:
 		l.since = min(l.since, before.since)
 		s.put(id, l)
@@ -172,7 +176,18 @@ type Row struct {
 	ID uint64 // what the message is about, for as long as the set exists
 	// Queue is the same for the changes of one database row. It is 0 unless ID stands for a change.
 	Queue uint64
-	seq   int64
+	// HoldsUp is set for a change that the later ones must wait for. A delay message only waits.
+	HoldsUp bool
+
+	seq int64
+}
+
+func (r Row) letterAt(at place, consumer string) letter {
+	l := letter{place: at, consumer: consumer, isChange: r.Queue != 0, seq: r.seq, since: at.written}
+	if r.HoldsUp {
+		l.queue = r.Queue
+	}
+	return l
 }
 
 // repairsUpTo returns the highest seq of a letter that the success of r closes. Any copy of a change
@@ -212,8 +227,7 @@ func (s *Set) NoteLetter(r Row) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	now := time.Now().UnixMilli()
-	s.add(r.ID, letter{place: place{partition: justSent, written: now}, consumer: s.consumer, queue: r.Queue, seq: r.seq, since: now})
+	s.add(r.ID, r.letterAt(place{partition: justSent, written: time.Now().UnixMilli()}, s.consumer))
 }
 
 // NoteResolution closes the row of a resolution that the set's consumer has just sent for m.

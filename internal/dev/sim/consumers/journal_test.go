@@ -17,6 +17,7 @@ import (
 // journal holds what the database has committed, and what the notifier has got of that.
 type journal struct {
 	logsOldNames bool
+	truncated    sync.Map // the tables with a truncate in the log
 
 	mu          sync.Mutex
 	names       map[rowKey]string
@@ -51,7 +52,7 @@ func (j *journal) note(table string, tx sourcetest.Tx, isLogged bool) {
 
 	for i, s := range tx {
 		if s.Kind == sourcetest.Truncate {
-			j.noteTruncate(table)
+			j.noteTruncate(table, isLogged)
 			continue
 		}
 
@@ -64,7 +65,11 @@ func (j *journal) note(table string, tx sourcetest.Tx, isLogged bool) {
 }
 
 // noteTruncate records deletes that only a gap can tell of.
-func (j *journal) noteTruncate(table string) {
+func (j *journal) noteTruncate(table string, isLogged bool) {
+	if isLogged {
+		j.truncated.Store(table, true)
+	}
+
 	for row := range j.names {
 		if row.table == table {
 			j.add(row, "", false)

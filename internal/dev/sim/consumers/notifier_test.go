@@ -230,3 +230,13 @@ func TestOnChange_IsToldOfLossesAndNotRebuilt(t *testing.T) {
 		event{kind: flip, at: 8*minute + 10*second, table: 2},
 		event{kind: skip, at: 8*minute + 20*second})
 }
+
+// Each redrive used to get only as far as the next change whose delay message had a later letter.
+func TestOnChange_NeedsOneRedriveDespiteDelayMessages(t *testing.T) {
+	readers := notifierWith(true)
+	readers[0].notifier.wantsDelayed = true
+
+	mustPass(t, setup{tracked: true, delayed: true}, readers,
+		event{kind: poison, lasts: 2 * minute},
+		event{kind: flip, at: second, choice: 15})
+}

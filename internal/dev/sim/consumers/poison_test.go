@@ -118,7 +118,7 @@ func (w *world) visitLetterTopic(r *reader, visit func(*group.Record)) {
 // redrive is 'kafkasync dlq redrive', once its cause is removed. It is 'dlq discard' for the rows of
 // a dropped table. The real commands would open a client.
 func (w *world) redrive(r *reader) {
-	if r.poisons.hadAnyWithin(0) || len(w.emptied) > 0 {
+	if r.poisons.hadAnyWithin(0) || len(w.emptied) > 0 || len(w.refused) > 0 {
 		return
 	}
 

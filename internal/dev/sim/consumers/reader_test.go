@@ -162,9 +162,15 @@ func (r *reader) write(table string, id int64, row stored) {
 	}
 }
 
+// truncate may remove a row that exists, if the application has truncated the table. After an outage
+// of the nodes, a backfill can send a later row ahead of that truncate. The row's insert follows.
 func (r *reader) truncate(table string, version int64) {
+	_, isReal := r.world.catalog.journal.truncated.Load(table)
+
 	for _, id := range r.below(table, version) {
-		r.write(table, id, stored{version: version})
+		if r.put(table, id, stored{version: version}) && !isReal {
+			r.world.judgeRemoval(r, table, id)
+		}
 	}
 }
 
