@@ -2,7 +2,6 @@ package consumer
 
 import (
 	"slices"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
@@ -78,8 +77,7 @@ func (b *batch) replace(older, newer *kafkasync.Message) {
 // instants sums up the instant messages among merged ones. A handler may skip delay messages, or
 // act on inserts, and must not miss a row only because it is behind.
 type instants struct {
-	seq       int64 // of the newest one
-	delay     time.Duration
+	seq       int64        // of the newest one
 	op        kafkasync.Op // 0 if there is none
 	hasInsert bool
 }
@@ -88,7 +86,7 @@ func instantsOf(messages []kafkasync.Message) []instants {
 	all := make([]instants, len(messages))
 	for i := range messages {
 		if m := &messages[i]; m.Delayed == 0 {
-			all[i] = instants{seq: m.Seq, delay: m.Delay, op: m.Op, hasInsert: m.Op == kafkasync.Created}
+			all[i] = instants{seq: m.Seq, op: m.Op, hasInsert: m.Op == kafkasync.Created}
 		}
 	}
 	return all
@@ -110,8 +108,8 @@ func (s *instants) showIn(m *kafkasync.Message) {
 
 	if m.Delayed > 0 {
 		m.MergedDelay = true
+		m.Delay = m.Delayed
 		m.Delayed = 0
-		m.Delay = s.delay
 	}
 
 	m.Op = s.op

@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"regexp"
@@ -70,6 +71,14 @@ type orderedPositionGroup struct {
 	domain string        // MariaDB replication domain; domains are applied in parallel
 }
 
+// delayOfPosition is Message.Delayed, also for a merged message that has a delay message's place.
+func delayOfPosition(m *kafkasync.Message) time.Duration {
+	if m.MergedDelay {
+		return cmp.Or(m.Delayed, m.Delay)
+	}
+	return m.Delayed
+}
+
 // logPositionsReplicaMustReach returns the WAL or binlog positions that a replica must reach to
 // have all changes in the batch. For MySQL, that is a single GTID set. For Postgres and MariaDB,
 // the messages are split into groups with ascending positions, and each group's last position is
@@ -84,7 +93,7 @@ func logPositionsReplicaMustReach(batch []kafkasync.Message) (positions []string
 			continue
 		}
 
-		one := orderedPositionGroup{delay: m.Delayed}
+		one := orderedPositionGroup{delay: delayOfPosition(m)}
 		if parts := mariaDBPos.FindStringSubmatch(m.Pos); parts != nil {
 			one.domain = parts[1]
 		}
@@ -114,7 +123,7 @@ func gtidSetReplicaMustReach(batch []kafkasync.Message) string {
 	primary := map[time.Duration]string{} // the server UUID of the last GTID, by message delay
 	for i := range batch {
 		if server, _, found := strings.Cut(batch[i].Pos, ":"); found {
-			primary[batch[i].Delayed] = server
+			primary[delayOfPosition(&batch[i])] = server
 		}
 	}
 
@@ -127,7 +136,7 @@ func gtidSetReplicaMustReach(batch []kafkasync.Message) string {
 		if _, err := gtid.ParseSet(m.Pos); err != nil {
 			return m.Pos // a binlog file position, which SeenQuery rejects
 		}
-		if strings.HasPrefix(m.Pos, primary[m.Delayed]+":") {
+		if strings.HasPrefix(m.Pos, primary[delayOfPosition(m)]+":") {
 			gtids = append(gtids, m.Pos)
 		}
 	}
@@ -147,7 +156,7 @@ func positionAfter(earlier []kafkasync.Message, pos string) string {
 
 	for i := range slices.Backward(earlier) {
 		switch m := &earlier[i]; {
-		case m.Pos == "" || m.Delayed > 0:
+		case m.Pos == "" || delayOfPosition(m) > 0:
 		case isMySQL && strings.HasPrefix(m.Pos, server+":"): // no GTID implies another of its server
 			return pos
 		case isMySQL, !hasDomain, strings.HasPrefix(m.Pos, domain+"-"):

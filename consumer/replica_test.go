@@ -193,6 +193,11 @@ func TestAwaitReplica_ChecksOnlyTheLatestLSNsOrGTIDsOfBatch(t *testing.T) {
 			}, {Pos: "0/5"}, {}, {Pos: "0/9"}, {Pos: "0/B", Delayed: time.Minute}, {Pos: "0/2", Delayed: time.Hour},
 		}, []string{"0/9", "0/B", "0/2"}},
 		{
+			"also the one before a merged delay message",
+			[]kafkasync.Message{{Pos: "0/9"}, {Pos: "0/2", Delay: time.Minute, MergedDelay: true}},
+			[]string{"0/9", "0/2"},
+		},
+		{
 			"the last one of each domain",
 			[]kafkasync.Message{{Pos: "0-1-7"}, {Pos: "3-1-2"}, {Pos: "0-1-8"}, {Pos: "3-1-3", Delayed: time.Minute}},
 			[]string{"0-1-8", "3-1-2", "3-1-3"},
