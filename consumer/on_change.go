@@ -97,7 +97,8 @@ func (r *run) validateForOnChange() error {
 	return errors.Join(errs...)
 }
 
-// Handle implements Handler. It stops at the first error, so a Consumer passes one message at a time.
+// Handle implements Handler. It stops at the first error, so a Consumer passes one message at a
+// time.
 func (h OnChange[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	if r, ok := ctx.Value(runKey{}).(*run); ok && !r.traits.isOnChange() {
 		return errors.New("consumer: a handler that wraps an OnChange must return it from a method Unwrap() consumer.Handler")

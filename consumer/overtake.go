@@ -12,7 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
-// maxEarlyBytes is the size of the largest key, value and changes that overtake. It bounds the queues.
+// maxEarlyBytes is the size of the largest key, value and changes that overtake. It bounds the
+// queues.
 const maxEarlyBytes = 1 << 10
 
 // topicEnd holds the small transactions from the end of one topic. See Config.Overtake.

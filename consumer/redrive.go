@@ -38,8 +38,8 @@ type DeadLetter struct {
 	ChangeID string
 }
 
-// IsSweep reports whether the letter stands for a failed sweep. Its key is then that of an arbitrary
-// row, and only Error can say which row has failed.
+// IsSweep reports whether the letter stands for a failed sweep. Its key is then that of an
+// arbitrary row, and only Error can say which row has failed.
 func (d *DeadLetter) IsSweep() bool {
 	return slices.ContainsFunc(d.Headers, func(h kafkasync.Header) bool { return h.Key == "sweep" })
 }
@@ -172,10 +172,10 @@ func decodeDeadLetter(partition int32, r *group.Record) (*DeadLetter, bool) {
 }
 
 // Redrive sends dead-lettered messages back to their original topics, byte for byte, and returns
-// once all are acknowledged. Every consumer of those topics receives them, except that the letter of
-// an OnChange is addressed to its own consumer. A letter stays open until its message has
-// succeeded. Sending it twice costs work, but does no harm.
-// Redrive connects with cfg.Brokers, cfg.Kafka and cfg.Token.
+// once all are acknowledged. Every consumer of those topics receives them, except that the letter
+// of an OnChange is addressed to its own consumer. A letter stays open until its message has
+// succeeded. Sending it twice costs work, but does no harm. Redrive connects with cfg.Brokers,
+// cfg.Kafka and cfg.Token.
 func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	byTopic := map[string][]broker.Record{}
 	for i := range letters {

@@ -31,8 +31,8 @@ func TestChangeExamples_AreShort(t *testing.T) {
 	}
 }
 
-// newChangesFixture sets up the README's tables, and its rule for one of them. The statement inserts
-// the rows of the initial snapshot.
+// newChangesFixture sets up the README's tables, and its rule for one of them. The statement
+// inserts the rows of the initial snapshot.
 func newChangesFixture(t *testing.T, example, table, insert string) *fixture {
 	t.Helper()
 	const heading = "## Acting on changes"

@@ -121,7 +121,8 @@ func TestDeduplication_HidesNoInstantMessage(t *testing.T) {
 	}
 }
 
-// The failed attempt may have stored its version, as when it deletes a rejected document's old copy.
+// The failed attempt may have stored its version, as when it deletes a rejected document's old
+// copy.
 func TestDeduplication_RedriveKeepsMergedVersion(t *testing.T) {
 	var versions []int64
 	h := consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) error {

@@ -16,8 +16,8 @@ import (
 
 // SearchEngine is an OpenSearch in memory, for the field Transport of opensearch.Config. With it, a
 // test runs the real destination, in virtual time. It checks versions, and lets searches see only
-// what has been refreshed. It has no mappings or analyzers, and answers only the requests of package
-// opensearch. The zero value is ready to use.
+// what has been refreshed. It has no mappings or analyzers, and answers only the requests of
+// package opensearch. The zero value is ready to use.
 type SearchEngine struct {
 	mu       sync.Mutex
 	indexes  map[string]*searchIndex

@@ -6,13 +6,13 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// A handler with effects needs every change of a row, in order. Each of its letters therefore stands
-// for one change, and the open changes of a row form a queue. Their order is that of their lowest
-// seq, because a replay or a failed redrive writes an early change again, after later ones.
+// A handler with effects needs every change of a row, in order. Each of its letters therefore
+// stands for one change, and the open changes of a row form a queue. Their order is that of their
+// lowest seq, because a replay or a failed redrive writes an early change again, after later ones.
 //
 // A redrive follows the topic, and a change that it sends too early needs another. So the first
-// letter of a change stands for it. For the same reason, a delay message holds up nothing: its letter
-// follows those of later changes.
+// letter of a change stands for it. For the same reason, a delay message holds up nothing: its
+// letter follows those of later changes.
 
 // NewSetOfChanges is NewSet for a consumer whose letters stand for changes.
 func NewSetOfChanges(topic, consumer string) *Set {

@@ -190,8 +190,8 @@ func (r Row) letterAt(at place, consumer string) letter {
 	return l
 }
 
-// repairsUpTo returns the highest seq of a letter that the success of r closes. Any copy of a change
-// is as good as another.
+// repairsUpTo returns the highest seq of a letter that the success of r closes. Any copy of a
+// change is as good as another.
 func (r Row) repairsUpTo() int64 {
 	if r.Queue != 0 {
 		return math.MaxInt64
