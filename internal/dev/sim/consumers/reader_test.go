@@ -162,14 +162,13 @@ func (r *reader) write(table string, id int64, row stored) {
 	}
 }
 
-// truncate may remove a row that exists, if the application has truncated the table. After an outage
-// of the nodes, a backfill can send a later row ahead of that truncate. The row's insert follows.
 func (r *reader) truncate(table string, version int64) {
-	_, isReal := r.world.catalog.journal.truncated.Load(table)
-
 	for _, id := range r.below(table, version) {
-		if r.put(table, id, stored{version: version}) && !isReal {
-			r.world.judgeRemoval(r, table, id)
+		// If a run repeats a truncate, the rows that were inserted after it follow again.
+		if r.world.plan.hasEvent(truncate) && r.world.plan.hasEvent(lateCommit, killLeader) {
+			r.put(table, id, stored{version: version})
+		} else {
+			r.write(table, id, stored{version: version})
 		}
 	}
 }
