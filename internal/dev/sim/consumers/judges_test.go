@@ -236,6 +236,14 @@ func (w *world) judgeCost(status *api.Status) {
 	losses, kills := w.struck[loseWAL]+w.struck[failRestore], w.struck[killLeader]
 	runs := 2 + 2*(kills+w.struck[deleteTopic]+w.struck[drop]) + w.struck[lateCommit] + perLoss*(losses+min(losses, 1)*kills)
 	runs += 3*w.struck[rename] + 2*w.struck[swap] + perLoss*w.struck[refuseTopics]
+
+	// It also retries for as long as Kafka refuses a topic that it has written.
+	for _, e := range w.plan.events {
+		if e.kind == refuseTopics {
+			runs += int(e.lasts / (5 * time.Second))
+		}
+	}
+
 	if got := int(status.Pipelines[0].Epoch); got > runs {
 		w.fail(cheap, "got %d runs of the pipeline, want at most %d", got, runs)
 	}

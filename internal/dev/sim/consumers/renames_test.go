@@ -37,6 +37,12 @@ func (w *world) rename(e event) bool {
 		return false
 	}
 
+	// The nodes cannot know the first name of a table that is renamed right after its creation.
+	isPublished := func(m kafkasync.Message) bool { return m.Table == table }
+	if e.table >= firstTables && !slices.ContainsFunc(w.Kafka.Records(), isPublished) {
+		return false
+	}
+
 	to := movedName(table)
 	if e.choice&losesRule != 0 {
 		to = unmatchedName(table)
