@@ -166,7 +166,9 @@ func (w *world) mayHaveLostChanges() bool {
 
 // judgeNotifierCost objects to a rebuild that no operator has asked for.
 func (w *world) judgeNotifierCost(r *reader) {
-	rows := slicesx.Filter(w.Kafka.Records(), func(m kafkasync.Message) bool { return m.For == r.name && m.Op == kafkasync.Refreshed })
+	rows := slicesx.Filter(w.Kafka.Records(), func(m kafkasync.Message) bool {
+		return m.For == r.name && m.Op == kafkasync.Refreshed && m.Sweep == 0 // a sweep may be a redrive
+	})
 	if len(rows) > 0 && w.operator.rebuilds == 0 {
 		w.fail(cheap, "got %d messages that rebuild %s, want none", len(rows), r.name)
 	}
