@@ -118,7 +118,7 @@ func (w *world) visitLetterTopic(r *reader, visit func(*group.Record)) {
 // redrive is 'kafkasync dlq redrive', once its cause is removed. It is 'dlq discard' for the rows of
 // a dropped table. The real commands would open a client.
 func (w *world) redrive(r *reader) {
-	if r.poisons.hadAnyWithin(0) || len(w.emptied) > 0 {
+	if r.poisons.hadAnyWithin(0) || len(w.emptied) > 0 || len(w.refused) > 0 {
 		return
 	}
 
@@ -147,7 +147,7 @@ func (w *world) redriveLetter(r *reader, letter *group.Record) error {
 	m.Topic = w.topicOfName(m.Table)
 	w.note("redriving the row %s of %s for %s", m.Key, m.Table, r.name)
 
-	if w.catalog.wasDropped(firstNameOf(m.Table)) {
+	if w.catalog.wasDropped(firstNameOf(m.Table)) && m.Op != kafkasync.Truncated {
 		headers, _ := m.AppendHeaders(nil, nil)
 		closing := deadletter.Resolution(r.name, m.Topic, broker.Record{Key: m.Key, Value: m.Value, Headers: headers})
 		closing = deadletter.ForChange(closing, r.changeIDOfLetter(&m))

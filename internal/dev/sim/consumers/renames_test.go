@@ -37,6 +37,12 @@ func (w *world) rename(e event) bool {
 		return false
 	}
 
+	// The nodes cannot know the first name of a table that is renamed right after its creation.
+	isPublished := func(m kafkasync.Message) bool { return m.Table == table }
+	if e.table >= firstTables && !slices.ContainsFunc(w.Kafka.Records(), isPublished) {
+		return false
+	}
+
 	to := movedName(table)
 	if e.choice&losesRule != 0 {
 		to = unmatchedName(table)
@@ -134,6 +140,12 @@ func (w *world) topicOfName(name string) string {
 
 // topicOf returns the topic of a table's current name, or of its former one if that has the rule.
 func (w *world) topicOf(table string) string { return w.topicOfName(w.catalog.names.nameOf(table)) }
+
+func (w *world) isPublishedToFirstTopic(status *api.Status, table string) bool {
+	return slices.ContainsFunc(namesOf(table), func(name string) bool {
+		return slices.Contains(status.Pipelines[0].Tables, name) && w.topicOfName(name) == w.plan.topicOf(table)
+	})
+}
 
 // followRenames does what a problem asks for if that tells of a rename, and reports whether it does.
 func (w *world) followRenames(c *api.Condition) bool {
