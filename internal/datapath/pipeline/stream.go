@@ -32,6 +32,7 @@ func (p *Pipeline) streamChanges(
 	acked := &ackedPosition{moved: make(chan struct{}, 1)}
 	touched := &touchQueue{queueBackfill: p.cfg.QueueTouchQuery, lease: lease, log: p.log}
 	skipped := p.newSkippedRows(lease)
+	unknown := p.newUnknownChanges(lease)
 	visibility := newVisibilityWatch(p.cfg.NewVisibility(lease.Position), p.log)
 	p.status.setVisibilityWatch(visibility)
 	defer p.status.setVisibilityWatch(nil)
@@ -52,6 +53,7 @@ func (p *Pipeline) streamChanges(
 		recentlyChanged: newRecentlyChangedRows(),
 		touch:           touched,
 		skipped:         skipped,
+		unknown:         unknown,
 		truncates:       newTruncateLog(lease),
 		rows:            lease.rows,
 		visibility:      visibility,
@@ -65,6 +67,7 @@ func (p *Pipeline) streamChanges(
 		status:        p.status,
 		touch:         touched,
 		skipped:       skipped,
+		unknown:       unknown,
 		topics:        topics,
 		rows:          lease.rows,
 		dependents:    p.cfg.Dependents,
@@ -115,6 +118,7 @@ func (p *Pipeline) streamChanges(
 
 	drops := &DropRun{lease: lease, topics: topics, status: p.status, out: p.newBackfillPublisher(lease, publish, topicIDs, end)}
 	start(func() error { return p.cfg.Drops.Run(ctx, drops) })
+	start(func() error { return unknown.endGaps(ctx, &lookups.logEnd) })
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
 	if p.cfg.RunBackfills != nil {
 		start(func() error { return p.cfg.RunBackfills(ctx, backfills) })
@@ -230,9 +234,12 @@ type publisher struct {
 	recentlyChanged *recentlyChangedRows
 	touch           *touchQueue
 	skipped         *skippedRows
+	unknown         *unknownChanges
 	truncates       *truncateLog
 	rows            *rowCounter
 	visibility      *visibilityWatch
+
+	ordinals ordinals
 
 	msgs []kafkasync.Message
 	buf  route.Buffer
@@ -262,6 +269,7 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 	if err := p.buildMessages(b, writers); err != nil {
 		return err
 	}
+	p.ordinals.assign(p.msgs)
 	if !p.buf.TouchQueries.Empty() {
 		p.touch.add(&p.buf.TouchQueries)
 		p.status.recordTouches(b)
@@ -349,6 +357,7 @@ func (p *publisher) buildMessages(b *source.Batch, writers map[string]OtherWrite
 		p.msgs = p.dependents.AppendDocumentMessages(p.msgs, &p.buf, c)
 	}
 
+	p.unknown.add(p.buf.Unknown)
 	p.msgs = p.skipped.withoutRefused(p.msgs)
 	return nil
 }
