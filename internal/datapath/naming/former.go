@@ -129,12 +129,18 @@ func (k *Keeper) Review(stored, next []source.Coverage, gaps []source.Gap) ([]so
 	}
 
 	for _, g := range gaps {
-		for _, name := range former.ofTable[g.Table] {
+		for _, name := range slicesx.Filter(former.ofTable[g.Table], k.hasMessagesOrTouches) {
 			g.Table = name
 			shared = append(shared, g)
 		}
 	}
 	return next, slices.Concat(gaps, shared)
+}
+
+// hasMessagesOrTouches reports whether a former name's gap would stand for anything. If it does not,
+// no reader is known, and a routine repair would wait for ever.
+func (k *Keeper) hasMessagesOrTouches(name string) bool {
+	return !k.cfg.Router.IsUnpublishedTable(name) || len(k.cfg.Router.TablesRepublishedByChangeTo(name)) > 0
 }
 
 // withDropsOfFormerNames returns a copy of next in which the former names of dropped tables are

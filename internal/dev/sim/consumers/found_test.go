@@ -229,3 +229,9 @@ func TestRename_KeepsLossOfGroupWithoutOffsets(t *testing.T) {
 		event{kind: deleteTopic},
 		event{kind: rename, at: 20 * second, choice: losesRule})
 }
+
+func TestRename_LeavesNoGapToFormerNameWithoutMessages(t *testing.T) {
+	mustPass(t, setup{sharedTopic: true, namedTables: true}, oneSync,
+		event{kind: rename, choice: leavesView | isPrepared},
+		event{kind: detach, at: minute})
+}
