@@ -349,7 +349,11 @@ func (w *world) pause(e event) bool {
 
 // expireOffsets stops a reader for long enough to lose its offsets.
 func (w *world) expireOffsets(e event) bool {
-	const idleFor = 2 * time.Minute
+	idleFor := 2 * time.Minute
+	if w.readers[e.reader].kind == assigning { // it counts as running for ten minutes after a commit
+		idleFor += 10 * time.Minute
+	}
+
 	e.lasts = max(e.lasts, idleFor+time.Second)
 	if !w.pause(e) {
 		return false
