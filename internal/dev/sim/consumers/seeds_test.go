@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 // After a change of what the seeds draw, the gate may need other ones to cover every feature.
 func TestConsumers_PassJudges(t *testing.T) {
 	covered := map[string]bool{}
-	for _, seed := range []uint64{12, 18, 65, 71, 73, 80, 83, 120, 175, 178, 181, 298, 357, 362} {
+	for _, seed := range []uint64{1, 11, 13, 14, 32, 36, 51, 68, 132, 371} {
 		struck := playSeed(t, seed).struck
 
 		for feature, isDrawn := range drawPlan(seed).features() {
