@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/lib/visibility"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 const (
@@ -25,6 +26,8 @@ const (
 
 // Replica holds the database-specific functions for a read replica.
 type Replica[C Conn] struct {
+	// Connect also learns which server answers. A proxy may choose a server for each statement, so
+	// from then on, Replayed and Statement.Run return OtherServerFault unless that one runs them.
 	Connect func(ctx context.Context) (C, error)
 	// Mark reads a mark. Its Sees is asked only about some of the given commits.
 	Mark func(primary C, ctx context.Context, commits []source.Commit) (Mark, error)
@@ -43,6 +46,14 @@ var (
 	errDiverged = errors.New("the replica is not in the primary's history: the server was promoted, " +
 		"has writes of its own, or replicates another primary")
 )
+
+// OtherServerFault returns the error for a statement that a proxy has sent to another server than
+// the connection's first.
+func OtherServerFault() error {
+	return faults.NewRetryableFault(
+		"the statements of one connection are answered by different servers, as behind Pgpool-II, ProxySQL or MaxScale",
+		"point read_url at a replica itself, or at a load balancer that keeps each connection on one server")
+}
 
 // newReplicaLoader returns the pool of connections to the read replica.
 func newReplicaLoader[C Conn](db Database[C]) *Loader[C] {

@@ -39,6 +39,7 @@ type documentConn struct {
 	dialer  *server.Dialer
 	keys    source.Selector
 	traits  *traitCache // of the Database
+	pinSQL  string      // on a replica, a condition of each proof and load: see pin
 	packet  server.PacketBuffer
 	buffer  rows.Buffer
 }

@@ -36,7 +36,7 @@ func (s *documentStatement) sqlForKeys(keys []documents.Key) (string, error) {
 		}
 	}
 
-	return "SELECT * FROM (" + s.text.SubstituteIDs(f.listSQL()) + ") q WHERE " + f.conditionSQL(), nil
+	return "SELECT * FROM (" + s.text.SubstituteIDs(f.listSQL()) + ") q WHERE " + s.c.pinned(f.conditionSQL()), nil
 }
 
 // keyFilter writes the SQL that selects some keys.

@@ -2,6 +2,7 @@ package query
 
 import (
 	"context"
+	"errors"
 
 	"github.com/kafkasync/kafkasync/internal/lib/gtid"
 	"github.com/kafkasync/kafkasync/source"
@@ -25,13 +26,25 @@ func (db *Database) readReplicaCallbacks() *documents.Replica[*documentConn] {
 			if err != nil {
 				return nil, err
 			}
-			return NewDatabase(replica, db.selector).connectForDocuments(ctx, "")
+			return NewDatabase(replica, db.selector).connectPinned(ctx)
 		},
 		Mark:        (*documentConn).readMark,
 		Replayed:    (*documentConn).replicaPosition,
 		Contains:    (*documentConn).binlogContainsPosition,
 		DivergedFix: "point read_url at a replica of the primary that has no errant transactions (GTIDs that the primary lacks)",
 	}
+}
+
+func (db *Database) connectPinned(ctx context.Context) (*documentConn, error) {
+	c, err := db.connectForDocuments(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+
+	if err := c.pin(ctx); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
 }
 
 // readMark returns the end of the primary's binlog, which a replica must reach before it is
@@ -80,8 +93,10 @@ func (c *documentConn) replicaPosition(ctx context.Context, primaryEnd source.Po
 		variable = "gtid_current_pos"
 	}
 
-	text, err := server.QueryRow[string](ctx, c.session, "reading the replica's GTIDs", "SELECT @@global."+variable)
+	text, err := server.QueryRow[string](ctx, c.session, "reading the replica's GTIDs", "SELECT @@global."+variable+" FROM DUAL WHERE "+c.pinned("TRUE"))
 	switch {
+	case isOtherServer(err):
+		return "", false, documents.OtherServerFault()
 	case err != nil:
 		return "", false, err
 	case c.session.MariaDB:

@@ -236,6 +236,10 @@ const (
 // classifyRunError is like classifyError, but also recognizes errors that a particular key or row
 // caused.
 func (s *documentStatement) classifyRunError(err error) error {
+	if isOtherServer(err) {
+		return documents.OtherServerFault()
+	}
+
 	var serverErr *mysql.MyError
 	switch {
 	case !errors.As(err, &serverErr):

@@ -34,6 +34,7 @@ type documentConn struct {
 	selector       source.Selector // wants only key columns
 	server         server.Position // identifies the server; zero if opened without a checkpoint
 	started        string          // see identity
+	pinSQL         string          // on a replica, the WHERE clause of each proof and load: see pin
 	row            source.Batch    // holds the values of one document
 	prefersIndexes bool            // preferIndexesSQL has run
 }

@@ -28,7 +28,7 @@ func (db *Database) newReadReplicaCallbacks() *documents.Replica[*documentConn] 
 			if err != nil {
 				return nil, err
 			}
-			return db.openDocumentReader(ctx, conn.Copy())
+			return db.openPinnedReader(ctx, conn.Copy())
 		},
 		Mark:     (*documentConn).readMark,
 		Replayed: (*documentConn).hasReplayedUpTo,
@@ -36,6 +36,18 @@ func (db *Database) newReadReplicaCallbacks() *documents.Replica[*documentConn] 
 		DivergedFix: "point read_url at the same database on a physical standby of the primary; after a failover, " +
 			"wait for the standby's next restartpoint, or grant pg_read_all_stats to the role",
 	}
+}
+
+func (db *Database) openPinnedReader(ctx context.Context, settings *pgx.ConnConfig) (*documentConn, error) {
+	c, err := db.openDocumentReader(ctx, settings)
+	if err != nil {
+		return nil, err
+	}
+
+	if err := c.pin(ctx); err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+	return c, nil
 }
 
 func (db *Database) replicaConfig() (*pgx.ConnConfig, error) {
@@ -70,7 +82,7 @@ const visiblePositionSQL = `SELECT (SELECT system_identifier FROM pg_control_sys
 
 func (c *documentConn) queryVisibleWALPosition(ctx context.Context) (server.Position, error) {
 	var text string
-	if err := c.conn.QueryRow(ctx, visiblePositionSQL).Scan(&text); err != nil {
+	if err := c.conn.QueryRow(ctx, visiblePositionSQL+c.pinSQL).Scan(&text); err != nil {
 		return server.Position{}, classifyPositionError(err)
 	}
 	return server.ParseAnySpelling(text)
@@ -79,6 +91,9 @@ func (c *documentConn) queryVisibleWALPosition(ctx context.Context) (server.Posi
 // classifyPositionError recognizes a server that will never reveal its position. Aurora's readers
 // refuse pg_stat_wal_receiver with feature_not_supported (dalibo/pg_activity#301).
 func classifyPositionError(err error) error {
+	if isOtherServer(err) {
+		return documents.OtherServerFault()
+	}
 	if server.HasSQLState(err, "0A000") {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server does not reveal its WAL position, as on Aurora", Err: errors.ErrUnsupported,

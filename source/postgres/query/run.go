@@ -158,6 +158,10 @@ func encodeTextArray(keys []documents.Key, column int) []byte {
 
 // classifyRunError is like server.Classify, but returns a RowError if a row may be the cause.
 func (s *documentStatement) classifyRunError(err error) error {
+	if isOtherServer(err) {
+		return documents.OtherServerFault()
+	}
+
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" {
 		return s.classifyError(err)

@@ -34,6 +34,8 @@ type documentStatement struct {
 	kinds []source.Kind
 	scope documents.MainTableFilter
 
+	pinSQL string // of conn
+
 	// The next two fields are the text and the name of the prepared statement. The statement takes
 	// the requested keys as one text[] parameter per key column. Each result row holds the 1-based
 	// index of its key in those arrays, the document fields, and the key columns whose field is
@@ -91,6 +93,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	identity := fmt.Append(nil, cmp.Or(q.Shape, q.Table+"\x00"+q.SQL), q.Exact)
 	s := &documentStatement{conn: c.conn, row: &c.row, spec: q, tableVersion: version, name: fmt.Sprintf("documents_%.12x", sha256.Sum256(identity))}
 	s.indexPlan = &indexPlan{}
+	s.pinSQL = c.pinSQL
 	if s.key, err = c.selector.WantedColumns(q.Table, t.ColumnNames(), t.DefaultKey(c.selector)); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
@@ -289,7 +292,7 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 	// would scan those tables.
 	s.perKeySQL = func(text documents.QueryTemplate) string {
 		return fmt.Sprintf("SELECT kafkasync_keys.n, %s FROM unnest(%s) WITH ORDINALITY kafkasync_keys (%s, n) CROSS JOIN LATERAL (SELECT * FROM (%s) q WHERE %s OFFSET 0) d",
-			strings.Join(list, ", "), strings.Join(arrays, ", "), strings.Join(parts, ", "), text.SubstituteIDs("("+strings.Join(asked, ", ")+")"), strings.Join(same, " AND "))
+			strings.Join(list, ", "), strings.Join(arrays, ", "), strings.Join(parts, ", "), text.SubstituteIDs("("+strings.Join(asked, ", ")+")"), strings.Join(same, " AND ")) + s.pinSQL
 	}
 	s.sql = s.perKeySQL(s.text)
 }

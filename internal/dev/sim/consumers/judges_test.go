@@ -151,6 +151,23 @@ func (w *world) judgeRemoval(r *reader, table string, id int64) {
 	w.fail(harmless, "%s has removed the row %d of %s, which exists", r.name, id, table)
 }
 
+// isRepeatedTruncate reports whether the truncate with a version is one that an earlier run has
+// published too.
+func (w *world) isRepeatedTruncate(version int64) bool {
+	first := map[string]int64{} // the lowest seq, by position
+	for _, m := range w.Kafka.Records() {
+		if m.Op != kafkasync.Truncated || m.Dropped {
+			continue
+		}
+
+		first[m.Pos] = cmp.Or(first[m.Pos], m.Seq)
+		if m.Seq == version/2 {
+			return first[m.Pos] < m.Seq
+		}
+	}
+	return false
+}
+
 // judgeFailedRestore looks for a sweep since a table was emptied.
 func (w *world) judgeFailedRestore(table string) {
 	for _, m := range w.Kafka.Records() {

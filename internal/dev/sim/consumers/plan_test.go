@@ -93,10 +93,6 @@ func (p plan) hasReader(kinds ...readerKind) bool {
 	return slices.ContainsFunc(p.readers, func(r readerSpec) bool { return slices.Contains(kinds, r.kind) })
 }
 
-func (p plan) hasEvent(kinds ...eventKind) bool {
-	return slices.ContainsFunc(p.events, func(e event) bool { return slices.Contains(kinds, e.kind) })
-}
-
 // loadsByHand reports whether the config file declines initial snapshots and automatic rebuilds.
 func (s setup) loadsByHand() bool { return s.backfill != "" }
 

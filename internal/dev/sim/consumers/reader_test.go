@@ -163,9 +163,10 @@ func (r *reader) write(table string, id int64, row stored) {
 }
 
 func (r *reader) truncate(table string, version int64) {
+	isRepeat := r.world.isRepeatedTruncate(version)
+
 	for _, id := range r.below(table, version) {
-		// If a run repeats a truncate, the rows that were inserted after it follow again.
-		if r.world.plan.hasEvent(truncate) && r.world.plan.hasEvent(lateCommit, killLeader) {
+		if isRepeat { // the rows that were inserted after it follow again
 			r.put(table, id, stored{version: version})
 		} else {
 			r.write(table, id, stored{version: version})
