@@ -196,11 +196,14 @@ func (r *Router) CredentialIn(table string, columns, primaryKey []string, types 
 	return ""
 }
 
-// awaitsRename reports whether a rule's missing table is another name of an existing one: the rule
-// of an existing table names that table, and the same topic.
+// awaitsRename reports whether a rule's missing table is another name of an existing one: only the
+// rules of these two name their topic. Among more, the missing one may as well be a typo.
 func (r *Router) awaitsRename(missing *rule, existing []string) bool {
-	return missing.fixedTopic && slices.ContainsFunc(r.rules, func(other *rule) bool {
-		sameTopic := other.match.isLiteral() && !other.Skip && other.Topic == missing.Topic
-		return sameTopic && slices.ContainsFunc(existing, other.match.matches)
-	})
+	name := missing.match.name()
+	if !missing.fixedTopic || r.currentNames().Former[name] != "" && !r.sharesTopicWithNewName(name) {
+		return false
+	}
+
+	others := slicesx.Filter(r.rules, func(other *rule) bool { return other != missing && !other.Skip && other.Topic == missing.Topic })
+	return len(others) == 1 && others[0].match.isLiteral() && slices.ContainsFunc(existing, others[0].match.matches)
 }

@@ -235,3 +235,9 @@ func TestRename_LeavesNoGapToFormerNameWithoutMessages(t *testing.T) {
 		event{kind: rename, choice: leavesView | isPrepared},
 		event{kind: detach, at: minute})
 }
+
+func TestRename_IsReportedAlthoughOtherRulesHaveItsTopic(t *testing.T) {
+	mustPass(t, setup{sharedTopic: true, namedTables: true}, oneSync,
+		event{kind: swap, at: 2 * second},
+		event{kind: rename, at: 3 * second, choice: losesRule})
+}

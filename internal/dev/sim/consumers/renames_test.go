@@ -151,7 +151,17 @@ func (w *world) isPublishedToFirstTopic(status *api.Status, table string) bool {
 func (w *world) followRenames(c *api.Condition) bool {
 	for _, table := range tableNames {
 		r, isRenamed := w.renames[table]
-		if !isRenamed || !w.catalog.exists(table) || !strings.Contains(c.Fix, source.MatchOf(r.to)) {
+		if !isRenamed || !w.catalog.exists(table) {
+			continue
+		}
+
+		// If a swap has just preceded the rename, the nodes know only where the old copy has gone.
+		if strings.Contains(c.Fix, source.MatchOf(oldCopyName(table))) {
+			w.keepTopic(table)
+			w.forget(table)
+			return true
+		}
+		if !strings.Contains(c.Fix, source.MatchOf(r.to)) {
 			continue
 		}
 

@@ -200,3 +200,17 @@ func TestTouch_OfMissingTableIsProblem(t *testing.T) {
 		w.expectProblems("table public.orders (under touches in the rule for public.order_lines) does not exist")
 	})
 }
+
+func TestRule_WithoutTableIsProblemAmongRulesOfOneTopic(t *testing.T) {
+	const first, second = "{match: public.items, topic: all, delay: 0}, ", "{match: public.order_lines, topic: all, delay: 0}"
+
+	run(t, items, first+second+", {match: public.ordres, topic: all, delay: 0}", func(w *world) {
+		w.expectProblems("the database has no public.ordres")
+	})
+
+	run(t, items, first+second, func(w *world) {
+		w.rename(goods)
+		w.settle()
+		w.expectProblems("the rule for public.items matches no table, but still applies to public.goods")
+	})
+}
