@@ -190,7 +190,8 @@ func TestRename_LeavesNoConsumerStale(t *testing.T) {
 	for _, choice := range []uint64{0, keepsTopic, losesRule, leavesView, leavesView | dropsView | losesRule} {
 		mustPass(t, setup{}, oneSync,
 			event{kind: rename, lasts: minute, choice: choice},
-			event{kind: write, at: second, choice: 1})
+			event{kind: write, at: second, choice: 1},
+			event{kind: write, at: 40 * second, choice: 2})
 	}
 }
 
@@ -221,7 +222,8 @@ func TestRefusedTopic_DelaysNoOtherTable(t *testing.T) {
 	mustPass(t, setup{}, oneSync,
 		event{kind: refuseTopics, lasts: 2 * minute, choice: 1},
 		event{kind: create, at: 10 * second},
-		event{kind: write, at: 30 * second, table: firstTables})
+		event{kind: write, at: 30 * second, table: firstTables},
+		event{kind: write, at: 40 * second})
 }
 
 func TestRename_KeepsLossOfGroupWithoutOffsets(t *testing.T) {
