@@ -26,6 +26,9 @@ type Field struct {
 	Name  string
 	Value Value
 	As    JSONFormat
+	// Type and Key are those of the field's ResultColumn.
+	Type BaseType
+	Key  bool
 	// Tenant is set for the field with the tenant's name, which is the first.
 	Tenant bool
 }

@@ -35,6 +35,8 @@ type generation struct {
 	target target.Target
 	cancel context.CancelFunc
 
+	secrets *record.Secrets // as at the generation's start in this process
+
 	loader     *write.Loader
 	writer     *write.Writer
 	handler    *apply.Handler
@@ -98,6 +100,11 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 		Written:      &s.written,
 		Logger:       s.cfg.Logger,
 	}
+	if gen.secrets = known.Secrets; gen.secrets != nil && d.CopiesRows() {
+		filter := &secretFilter{secrets: gen.secrets, onNew: func() { s.checkIsOutdated.Store(true) }}
+		writing.LeavesOut = filter.leavesOut
+	}
+
 	gen.sample = compare.NewSample(known, leader)
 	if gen.target.Reader != nil {
 		writing.OnWritten = gen.sample.RecordWrites
@@ -151,6 +158,13 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 	return gen
 }
 
+// hasChanged reports whether the generation must load its documents in another way than at its
+// start, as after replaceBrokenQuery or recordCopiedSecrets.
+func (gen *generation) hasChanged(known *record.Generation) bool {
+	d := &known.Definition
+	return d.Query != gen.def.Query || !d.Tenants.Equal(gen.def.Tenants) || known.Secrets != nil && gen.secrets == nil
+}
+
 // step is one piece of background work on a generation, which a goroutine calls repeatedly. answer
 // is the leader's response to this process's last status report, and known is the state of the
 // generation in that response.
@@ -197,7 +211,7 @@ func (gen *generation) backgroundTasks() []task {
 			watch.checkAlias,
 			watch.checkMappingFitsQuery,
 		}},
-		{"analyze", afterReport, false, []step{analyze.refreshDependencies, analyze.replaceBrokenQuery}},
+		{"analyze", afterReport, false, []step{analyze.recordCopiedSecrets, analyze.refreshDependencies, analyze.replaceBrokenQuery}},
 		{"reconcile", afterReport, false, []step{gen.charged(write.Passes, gen.reconciler.RunDue)}},
 		{"verify", afterReport, false, []step{gen.charged(write.Passes, gen.reconciler.RunVerification)}},
 		{"draw", afterReport, false, []step{gen.charged(write.Passes, gen.spots.DrawIfNeeded)}},

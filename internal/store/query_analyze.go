@@ -62,6 +62,9 @@ type queryChecker struct {
 
 func (c *queryChecker) checkIfDue(ctx context.Context) error {
 	began := time.Now()
+	if c.store.checkIsOutdated.Swap(false) {
+		c.due = began
+	}
 	if began.Before(c.due) {
 		return nil
 	}

@@ -82,6 +82,7 @@ type Store struct {
 	pacers           *compare.Pacers
 	meter            write.Meter
 	checking         atomic.Bool // runChecksUntilPaused is running
+	checkIsOutdated  atomic.Bool // checkQuery must run before it is due
 
 	leader *leaderLink
 
@@ -229,10 +230,8 @@ func (s *Store) startAndStopGenerationWorkers(ctx context.Context, tasks *sync.W
 
 	known := &s.leader.CachedState().Record
 	for name, gen := range s.generations {
-		// The query of a running generation changes if replaceBrokenQuery has replaced it. The loop
-		// below then starts the generation again with the new query.
-		one := known.Generation(name)
-		if one == nil || one.Definition.Query != gen.def.Query || !one.Definition.Tenants.Equal(gen.def.Tenants) || known.IsPaused() {
+		// The loop below starts a changed generation again.
+		if one := known.Generation(name); one == nil || gen.hasChanged(one) || known.IsPaused() {
 			gen.cancel()
 			delete(s.generations, name)
 		}

@@ -57,6 +57,29 @@ func TestLoad_ReturnsTheQueryResult(t *testing.T) {
 	})
 }
 
+// A store tells by them which fields may be credentials.
+func TestLoad_GivesFieldsTheTypesOfTheirColumns(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onEachServer(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE t (name text, id int PRIMARY KEY)", "INSERT INTO t VALUES ('a', 1)")
+
+		integers := []source.BaseType{source.TypeInt, source.TypeBigInt} // MySQL's results have only the second
+		l := db.loader(t, route.Encoding{})
+		for _, exact := range []bool{false, true} {
+			var got []source.Field
+			d := l.NewDocumentReader(source.Query{Table: db.table("t"), Exact: exact})
+			must(t, d.Load(t.Context(), []string{"1"}, func(_ int, fields []source.Field, why error) error {
+				got = slices.Clone(fields)
+				return why
+			}))
+
+			if len(got) != 2 || got[0].Key || got[0].Type != source.TypeText || !got[1].Key || !slices.Contains(integers, got[1].Type) {
+				t.Errorf("got %+v, want a text and an integer key", got)
+			}
+		}
+	})
+}
+
 func TestLoad_FindsRowsByMessageKey(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	onEachServer(t, func(t *testing.T, db database) {

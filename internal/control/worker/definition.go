@@ -42,7 +42,7 @@ func (s *Store) openTargetAndBuildDefinition(parts ExternalSystems) (err error) 
 	}
 
 	target := s.Store.Target
-	target.Columns = s.Columns
+	target.Columns = s.documentColumns
 	target.Keys = s.Router
 	if s.Document != "" { // the columns say nothing about the fields
 		target.Columns = nil

@@ -39,6 +39,7 @@ type Store struct {
 	set       *Set
 	footprint targets.Footprint
 	columns   *atomic.Pointer[[]source.ResultColumn] // see learnKeyColumns
+	copying   *atomic.Pointer[record.Generation]     // the last known Record.GenerationCopying
 }
 
 // Source is the database of a pipeline, whose connections its stores share.
@@ -147,6 +148,7 @@ func (set *Set) buildStore(cfg *config.Config, entry config.Store, parts Externa
 
 	one := &Store{Store: entry, Source: set.sources[p.Name], set: set, columns: new(atomic.Pointer[[]source.ResultColumn])}
 	one.columns.Store(new([]source.ResultColumn))
+	one.copying = new(atomic.Pointer[record.Generation])
 	one.Documents = one.documentLoaderFor(one.SourceQuery())
 	if err := one.openTargetAndBuildDefinition(parts); err != nil {
 		return nil, err

@@ -232,6 +232,9 @@ func (s *Store) sendReportToLeader(ctx context.Context, node *client.Client, r *
 
 	if s.Source != nil {
 		s.followPipeline(answer.Position, answer.Server)
+		if known := answer.Record.GenerationCopying(s.Table); known != nil { // an unchanged record is not sent
+			s.copying.Store(known)
+		}
 	}
 	return answer, nil
 }

@@ -15,9 +15,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// DiagnoseSecretColumns warns if a store copies passwords or tokens only because it has no query.
-// A caller that knows the store to be new makes the warning an error.
-func (s *Store) DiagnoseSecretColumns(ctx context.Context) ([]kafkasync.Finding, error) {
+// DiagnoseSecretColumns warns of the passwords or tokens in the table of a store without a query. A
+// caller that knows the store to be new makes the warning an error.
+func (s *Store) DiagnoseSecretColumns(ctx context.Context) (found []kafkasync.Finding, _ error) {
 	if s.Query != "" || s.Document != "" {
 		return nil, nil
 	}
@@ -27,29 +27,55 @@ func (s *Store) DiagnoseSecretColumns(ctx context.Context) ([]kafkasync.Finding,
 		return nil, fmt.Errorf("reading the columns of %s: %w", s.Table, err)
 	}
 
-	var secrets, others []string
+	known := s.copying.Load()
+	var unknown, copied, leftOut, others []string
 	for _, c := range columns {
 		switch {
 		case c.Tenant:
-		case !c.Key && credential.IsSecret(c.Name) && credential.FitsType(c.Type):
-			secrets = append(secrets, c.Name)
-		default:
+		case !credential.IsSecretColumn(c):
 			others = append(others, c.Name)
+		case known == nil:
+			unknown = append(unknown, c.Name)
+		case known.Secrets.LeavesOut(c.Name):
+			leftOut = append(leftOut, c.Name)
+		default:
+			copied = append(copied, c.Name)
 		}
 	}
-	if len(secrets) == 0 {
-		return nil, nil
-	}
 
-	const maxListed = 8
-	f := finding.Warning(finding.SecretColumns,
-		"without a query, the documents have columns that look like credentials: "+human.AbridgedList(secrets, maxListed),
-		"whoever reads the target would get these passwords, hashes or tokens", "")
 	fix := "add this line to the store, which selects the other columns, and add any that is no secret:\n" +
 		step.Config("  query: "+quote.ConfigValue(s.selectSQL(others))) + "\n" +
 		"then run: " + step.Command("kafkasync reload")
-	f.Fix, f.Steps = fix.Fields()
-	return []kafkasync.Finding{f}, nil
+	warn := func(names []string, subject, why string) {
+		if len(names) == 0 {
+			return
+		}
+
+		const maxListed = 8
+		f := finding.Warning(finding.SecretColumns,
+			subject+" columns that look like credentials: "+human.AbridgedList(names, maxListed), why, "")
+		f.Fix, f.Steps = fix.Fields()
+		found = append(found, f)
+	}
+
+	const leak = "whoever reads the target would get these passwords, hashes or tokens"
+	warn(unknown, "the store has no query, and its table has", leak+", unless they were added after the store's first load")
+	warn(copied, "without a query, the documents have", leak)
+	warn(leftOut, "the store has left out new", "the documents lack these fields")
+	return found, nil
+}
+
+// documentColumns returns the columns that the target gets. A store that has not run gets no secrets.
+func (s *Store) documentColumns(ctx context.Context) ([]source.ResultColumn, error) {
+	columns, err := s.Columns(ctx)
+	if err != nil || !s.Definition.CopiesRows() {
+		return columns, err
+	}
+
+	known := s.copying.Load()
+	return slicesx.WithoutFunc(columns, func(c source.ResultColumn) bool {
+		return credential.IsSecretColumn(c) && (known == nil || known.Secrets.LeavesOut(c.Name))
+	}), nil
 }
 
 // selectSQL returns a query for some columns of the store's table.

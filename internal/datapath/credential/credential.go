@@ -41,6 +41,12 @@ func IsSecret(name string) bool { return secret.MatchString(inSnakeCase(name)) }
 // stands in for FitsType where the type is not known.
 func IsFlag(name string) bool { return flag.MatchString(inSnakeCase(name)) }
 
+// IsSecretColumn reports whether a column of a document is named like a secret, and can hold one. A
+// key does not count, because no document can do without it.
+func IsSecretColumn(c source.ResultColumn) bool {
+	return !c.Key && !c.Tenant && FitsType(c.Type) && IsSecret(c.Name)
+}
+
 // FitsType reports whether a type can hold a credential. A number cannot: a session with such a key
 // has its cookie in another column.
 func FitsType(t source.BaseType) bool {

@@ -21,6 +21,7 @@ import (
 
 // The queries that Database evaluates.
 const (
+	WholeRows  = ""
 	AllItems   = "SELECT id, name FROM items"
 	FewItems   = "SELECT id, name FROM items WHERE id < 10"
 	UpperItems = "SELECT id, upper(name) AS name FROM items"
@@ -57,6 +58,7 @@ type Database struct {
 	note    string           // of the last order line
 	notes   map[int64]string // by order; JoinedItems expects at most one line for each
 	renamed bool             // items.name is now items.title
+	added   []source.Field   // see AddColumn
 
 	standby standby
 }
@@ -260,7 +262,12 @@ func (d *Database) ResultColumns(_ context.Context, q source.Query) ([]source.Re
 	if _, err := d.evaluate(q.SQL); err != nil {
 		return nil, err
 	}
-	return []source.ResultColumn{{Name: "id", Key: true}, {Name: "name"}}, nil
+
+	columns := []source.ResultColumn{{Name: "id", Key: true}, {Name: "name"}}
+	for _, f := range d.addedFields(q.SQL) {
+		columns = append(columns, source.ResultColumn{Name: f.Name, Type: f.Type})
+	}
+	return columns, nil
 }
 
 func (d *Database) AnalyzeDependencies(_ context.Context, q source.Query) (*source.Trace, error) {

@@ -10,6 +10,23 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
+// AddColumn adds a column to items, with the same value in each row. Only WholeRows selects it.
+func (d *Database) AddColumn(column source.Field) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.added = append(d.added, column)
+}
+
+func (d *Database) addedFields(query string) []source.Field {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if query != WholeRows {
+		return nil
+	}
+	return d.added
+}
+
 type simDocuments struct {
 	sourcetest.PlainDocuments
 
@@ -23,12 +40,13 @@ func (d simDocuments) AwaitVisible(ctx context.Context, commits []source.Commit)
 
 func (d simDocuments) Load(_ context.Context, keys []string, each func(int, []source.Field, error) error) error {
 	result, err := d.db.evaluate(d.query)
+	added := d.db.addedFields(d.query)
 	for i, key := range keys {
 		if name, ok := result[key]; ok && err == nil {
-			err = each(i, []source.Field{
+			err = each(i, append([]source.Field{
 				{Name: "id", Value: source.Value{Kind: source.Int, Bytes: []byte(key)}},
 				{Name: "name", Value: source.Value{Kind: source.Text, Bytes: []byte(name)}},
-			}, nil)
+			}, added...), nil)
 		}
 	}
 	return err

@@ -46,6 +46,7 @@ type StoreCluster struct {
 type StoreSetup struct {
 	Kind    TargetKind
 	Query   string
+	NoQuery bool          // the store copies whole rows
 	Rule    string        // further keys of the rule for items
 	Keys    string        // a further key of the pipeline
 	Rate    int           // of backfills; 0: the default
@@ -77,6 +78,9 @@ func RunStore(t *testing.T, setup StoreSetup, scenario func(s *StoreCluster)) {
 
 		s := &StoreCluster{Cluster: NewClusterOf(t, members, keys), Target: NewTarget(cmp.Or(setup.Kind, Index))}
 		query := cmp.Or(setup.Query, AllItems)
+		if setup.NoQuery {
+			query = WholeRows
+		}
 		s.Plain = s.Config
 		s.Target.Latency = setup.Latency
 		s.Config = s.ConfigWith(query)
@@ -111,9 +115,12 @@ func RunEachTarget(t *testing.T, kinds []TargetKind, scenario func(s *StoreClust
 // ConfigWith returns the config file in which the store search has this query.
 func (s *StoreCluster) ConfigWith(query string) string {
 	kind := s.Target.Kind
-	table := cmp.Or(s.table, "table: public.items")
-	return s.Plain + fmt.Sprintf("\nstores: [{name: search, %s, query: %q, %s: %s}%s]",
-		table, query, kind.Name, kind.Settings, s.OtherEntries)
+	keys := cmp.Or(s.table, "table: public.items")
+	if query != WholeRows {
+		keys += fmt.Sprintf(", query: %q", query)
+	}
+	return s.Plain + fmt.Sprintf("\nstores: [{name: search, %s, %s: %s}%s]",
+		keys, kind.Name, kind.Settings, s.OtherEntries)
 }
 
 // StoreProcess is a running 'kafkasync stores'.

@@ -157,6 +157,9 @@ type Generation struct {
 	// Fields are the sorted field names of the documents. They are nil until a store process has
 	// reported them, and always nil if Definition.InPlace is set.
 	Fields []string `json:"fields,omitempty"`
+	// Secrets is set if Definition.CopiesRows. In a generation from before format 13, it is nil until
+	// a store process has reported it.
+	Secrets *Secrets `json:"secrets,omitempty"`
 
 	Passes  Passes  `json:"passes,omitzero"`
 	Drift   Drift   `json:"drift,omitzero"`
@@ -248,6 +251,7 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 	next := &Generation{
 		Name:       now.UTC().Format(nameLayout),
 		Definition: d,
+		Secrets:    r.secretsFor(&d),
 		Stage:      Planned,
 		Began:      now.UTC().Truncate(time.Millisecond),
 	}
@@ -350,6 +354,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	if e.Fields != nil {
 		gen.Fields = e.Fields
 	}
+	gen.Secrets = cmp.Or(gen.Secrets, e.Secrets)
 	if e.NextQuery != "" && gen == r.Live && r.Next != nil && r.Next.Definition.Hash == e.NextQuery {
 		gen.Definition.Query = r.Next.Definition.Query
 	}

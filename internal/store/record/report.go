@@ -154,6 +154,8 @@ type Event struct {
 	AliasAdopted string `json:"alias_adopted,omitempty"` // clears this Generation.AdoptAlias
 
 	Fields []string `json:"fields,omitempty"` // see Generation.Fields
+	// Secrets sets Generation.Secrets, unless that is set.
+	Secrets *Secrets `json:"secrets,omitempty"`
 	// Fractions is added to Generation.Fractions.
 	Fractions *Fractions `json:"fractions,omitempty"`
 	// NextQuery is set if the old query has started to fail during a reindex, as after a column was

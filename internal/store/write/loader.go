@@ -277,6 +277,10 @@ func (l *Loader) LoadBodies(ctx context.Context, docs []target.Document, limit i
 
 // encode appends the document of a row. Its error is a target.ContentError.
 func (l *Loader) encode(dst []byte, fields []source.Field) ([]byte, error) {
+	if leavesOut := l.cfg.LeavesOut; leavesOut != nil && slices.ContainsFunc(fields, leavesOut) {
+		fields = slices.DeleteFunc(slices.Clone(fields), leavesOut)
+	}
+
 	fields, err := route.DocumentFields(fields, l.cfg.Definition.Document)
 	if err == nil {
 		dst, err = route.AppendDocument(dst, fields, l.cfg.Encoding, l.cfg.Definition.Booleans)

@@ -38,6 +38,8 @@ type Config struct {
 	Target       target.Target
 	Leader       target.Leader
 	MayRun       func() error // returns why the query must not run
+	// LeavesOut selects the fields that no document gets. It may be nil.
+	LeavesOut func(source.Field) bool
 	// OnWritten gets the documents that were written, deleted or rejected. It may be nil.
 	OnWritten func(docs []target.Document, rejected map[string]error)
 

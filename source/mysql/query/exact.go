@@ -49,7 +49,7 @@ func (s *documentStatement) fieldsInPostgresFormat() []source.Field {
 			value.Bytes = hex.AppendEncode([]byte(`\x`), value.Bytes)
 		}
 
-		fields[i] = source.Field{Name: f.Name, Value: value}
+		fields[i] = source.Field{Name: f.Name, Value: value, Type: f.Type, Key: f.Key}
 	}
 
 	return fields

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
@@ -147,10 +148,11 @@ func (s *documentStatement) detectFormats(ctx context.Context) error {
 
 	for i := range s.columns {
 		f := &s.columns[i]
-		field := source.Field{Name: string(f.Name)}
+		field := source.Field{Name: string(f.Name), Type: resultType(f), Key: slices.Contains(s.keyIndexes, i)}
 		switch {
 		case f.Type == mysql.MYSQL_TYPE_JSON:
 			field.As = source.JSON
+			field.Type = source.TypeUnknown
 		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
 			field.As = source.Decimal
 		case resultType(f).HasDate():

@@ -257,9 +257,9 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 
 	for i, f := range columns {
 		column := "d." + quoteName(f.Name)
-		field := source.Field{Name: f.Name}
 		decoder := pgoutput.TextDecoder(f.DataTypeOID)
 		result := source.ResultColumn{Name: f.Name, Type: dataTypeOfResultColumn(f, types[i]), Key: slices.Contains(keyIndexes, i)}
+		field := source.Field{Name: f.Name, Type: result.Type, Key: result.Key}
 
 		switch {
 		case s.spec.Exact:
