@@ -120,6 +120,8 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 		Loader:     gen.loader,
 		Writer:     gen.writer,
 		Leader:     leader,
+		TableKeys:  gen.tableKeys,
+		Count:      gen.estimateDocuments,
 		Slots:      s.slots,
 		SmallSlot:  s.smallSlot,
 		Memory:     &s.cfg.Memory.ids,

@@ -12,6 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/write"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // standaloneAfter is how long a process must be a store's only process before it leaves the
@@ -25,8 +27,10 @@ func (gen *generation) consume(ctx context.Context, _ *record.Answer, known *rec
 	if known.Stage == record.Planned || known.Stage == record.Created {
 		return nil
 	}
-	// A process that cannot run the query must not take partitions from the other processes.
-	if gen.store.whyQueryMustNotRun(gen.def.Query) != nil || gen.store.hasHandedOver() {
+	// A process that cannot run the query must not take partitions from the other processes. If the
+	// database refuses the query, they cannot run it either, and deletes are still applied.
+	why := gen.store.whyQueryMustNotRun(gen.def.Query)
+	if why != nil && !write.IsRefusal(why) || gen.store.hasHandedOver() {
 		return nil
 	}
 
@@ -97,6 +101,19 @@ func (gen *generation) until(handling context.Context) func(context.Context, *gr
 		err := gen.handler.Apply(ctx, cursor, batch)
 		return cmp.Or(gen.reindexOnDataLoss(ctx, err), err) // the batch is retried either way
 	}
+}
+
+// tableKeys implements apply.Config.TableKeys.
+func (gen *generation) tableKeys() source.Documents {
+	return gen.store.cfg.Documents(source.Query{Table: gen.def.Table, Tenants: gen.def.Tenants}).KeysOnly()
+}
+
+// estimateDocuments implements apply.Config.Count.
+func (gen *generation) estimateDocuments(ctx context.Context) (int64, error) {
+	if gen.target.Reader == nil {
+		return gen.leader.CachedState().Record.Rows, nil
+	}
+	return gen.target.Reader.Count(ctx, gen.name)
 }
 
 func (gen *generation) tailSmallTxnsWhileLagging(ctx context.Context, _ *record.Answer, _ *record.Generation) error {

@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/internal/store/write"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -39,12 +40,7 @@ func (f *analysisFailure) record(err error) {
 	}
 
 	f.since = cmp.Or(f.since, time.Now())
-	f.isLasting = isRefusal(err) || time.Since(f.since) >= checkQueryInterval
-}
-
-// isRefusal reports whether the database has rejected a statement, and would do so again.
-func isRefusal(err error) bool {
-	return errors.As(err, new(*source.QueryError)) || errors.As(err, new(*source.DeniedError))
+	f.isLasting = write.IsRefusal(err) || time.Since(f.since) >= checkQueryInterval
 }
 
 func (s *Store) isAnalysisImpossible() bool {
@@ -91,6 +87,9 @@ func (s *Store) checkQuery(ctx context.Context) error {
 	switch {
 	case err == nil:
 	case !errors.Is(err, ErrUnknownTables), ctx.Err() != nil:
+		if write.IsRefusal(err) && errors.Is(s.queryErr, errNotAnalyzed) { // see consume
+			s.queryErr = fmt.Errorf("%w: %w", errNotAnalyzed, err)
+		}
 		return err
 	case s.queryErr != nil && !errors.Is(s.queryErr, errNotAnalyzed):
 		// This analysis has failed, and an earlier analysis blocked the query as harmful. Keep the
@@ -197,7 +196,7 @@ func (a *analyzer) refreshDependencies(ctx context.Context, answer *record.Answe
 
 	switch {
 	case err == nil:
-	case lacksTables && ctx.Err() == nil && (isRefusal(err) || s.isAnalysisImpossible()):
+	case lacksTables && ctx.Err() == nil && (write.IsRefusal(err) || s.isAnalysisImpossible()):
 		why := record.Truncate(fmt.Sprintf("%v: %v", ErrUnknownTables, err), record.MaxReasonBytes)
 		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{why}})
 	case awaited, lacksTables:

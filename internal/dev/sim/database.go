@@ -214,23 +214,36 @@ func (d *Database) RefreshView(last int64) {
 	maps.DeleteFunc(d.view, func(id int64, _ string) bool { return id > last })
 }
 
+// RenameColumn renames items.name to title, or back.
 func (d *Database) RenameColumn() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.renamed = true
+	d.renamed = !d.renamed
+}
+
+// prepare fails if a query names a column that does not exist.
+func (d *Database) prepare(query string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if query == WholeRows || d.renamed == (query == FewTitles) {
+		return nil
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  "the query fails",
+		Err:   &source.QueryError{Err: errors.New("no such column")},
+	}
 }
 
 // evaluate returns the names that a query returns, by ID.
 func (d *Database) evaluate(query string) (map[string]string, error) {
+	if err := d.prepare(query); err != nil {
+		return nil, err
+	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.renamed != (query == FewTitles) {
-		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait,
-			What:  "the query fails",
-			Err:   &source.QueryError{Err: errors.New("no such column")},
-		}
-	}
 
 	result := map[string]string{}
 	for id, name := range d.items {

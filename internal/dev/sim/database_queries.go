@@ -67,6 +67,10 @@ func (d simDocuments) KeysOnly() source.Documents { return simKeys{d} }
 type simKeys struct{ simDocuments }
 
 func (k simKeys) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	if err := k.db.prepare(k.query); err != nil { // a real loader learns the key from the query
+		return err
+	}
+
 	all, _, err := k.Keys(ctx, "", math.MaxInt)
 	for i, key := range keys {
 		if _, exists := slices.BinarySearch(all, key); exists && err == nil {

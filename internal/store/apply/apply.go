@@ -11,6 +11,7 @@ package apply
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"slices"
 	"time"
@@ -33,6 +34,11 @@ type Config struct {
 	Loader     *write.Loader
 	Writer     *write.Writer
 	Leader     target.Leader
+
+	// TableKeys returns a reader of the table's keys on the primary, which needs no valid query.
+	TableKeys func() source.Documents
+	// Count returns about how many documents the target has.
+	Count func(context.Context) (int64, error)
 
 	Installation string // see kafkasync.Message
 

@@ -29,6 +29,9 @@ type Handler struct {
 	interleaver interleaver
 	recent      overtake.Recent
 	repeats     atomic.Pointer[pace.Account] // see repeatAccount
+
+	erasures       erasures
+	queryHasWorked atomic.Bool // since the last of the erasures
 }
 
 // Apply applies a batch of one partition, and the backlog behind it. The row's current state, not
@@ -87,6 +90,7 @@ func (h *Handler) applyBatch(ctx context.Context, cursor *group.Cursor, batch []
 		}
 
 		if err := w.record(ctx, lot); err != nil {
+			w.eraseIfQueryIsRefused(ctx, err)
 			return err
 		}
 	}

@@ -2,6 +2,7 @@ package apply
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -28,6 +29,9 @@ func (h *Handler) load(ctx context.Context, t *turn, next func(part) error) erro
 	var began time.Duration
 	return t.from.LoadInSlot(ctx, docs, func(loaded []target.Document, rejected map[string]error) error {
 		h.chargeRepeats(t.docs[t.written:][:len(loaded)], elapsed()-began)
+		if slices.ContainsFunc(loaded, func(d target.Document) bool { return d.Body != nil }) {
+			h.queryHasWorked.Store(true)
+		}
 
 		err := next(part{loaded, rejected})
 		began = elapsed()

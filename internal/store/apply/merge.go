@@ -157,6 +157,9 @@ func (w *work) add(messages []kafkasync.Message) {
 		if m.Op == kafkasync.Refreshed {
 			d.backfilled++
 		}
+		if m.Op == kafkasync.Deleted && m.Delayed == 0 {
+			d.mayBeErased = true
+		}
 	}
 }
 

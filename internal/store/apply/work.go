@@ -32,6 +32,8 @@ type work struct {
 	passReason string          // why a pass is needed; "" if none is
 
 	tenants *record.TenantEvent // see addTenantMessage; may be nil
+
+	erasureFails bool // see eraseIfQueryIsRefused
 }
 
 // attempt describes the current call for a work.
@@ -107,6 +109,8 @@ type pendingDoc struct {
 	from       *unfinished // at or before its first message
 	backfilled int32       // how many of its messages are from a backfill
 	repeat     bool        // see markRepeats
+
+	mayBeErased bool // its row was deleted, and eraseDeletedRows has not looked at it since
 }
 
 // pendingDocBytes is the memory of a pendingDoc in a work, without its ID.

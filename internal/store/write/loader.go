@@ -217,6 +217,11 @@ func nextChunkToLoad(docs []target.Document, maxDocs int, rejectedBefore map[str
 	return slices.Clone(docs)
 }
 
+// IsRefusal reports whether the database has rejected a statement, and would do so again.
+func IsRefusal(err error) bool {
+	return errors.As(err, new(*source.QueryError)) || errors.As(err, new(*source.DeniedError))
+}
+
 // errBatchTooLarge means that documents must be loaded in smaller parts.
 var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
 

@@ -61,7 +61,7 @@ func (w *Writer) Remove(ctx context.Context, deletes []target.Document) error {
 	for len(deletes) > 0 {
 		n, _, err := w.limiter.writeNext(ctx, deletes, w.writeToTarget, true)
 		if err != nil {
-			return fmt.Errorf("removing the old copies of rejected documents: %w", err)
+			return fmt.Errorf("removing the old copies of documents: %w", err)
 		}
 		w.cfg.Written.Add(uint64(n))
 		deletes = deletes[n:]
