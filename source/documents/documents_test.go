@@ -181,6 +181,34 @@ func TestLoad_RejectsOnlyTheBadKeyOrRow(t *testing.T) {
 	})
 }
 
+func TestLoad_BlamesRowWithAnyErrorCodeOnlyIfOthersWork(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	onEachServer(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, state varchar(5))", "INSERT INTO t VALUES (2, NULL), (3, NULL)",
+			"INSERT INTO t VALUES (1, '42704')",
+			db.either(
+				`CREATE FUNCTION fails(state text) RETURNS int LANGUAGE plpgsql AS
+					'BEGIN IF state IS NOT NULL THEN RAISE ''odd row'' USING ERRCODE = state; END IF; RETURN 1; END'`,
+				`CREATE FUNCTION fails(state text) RETURNS int DETERMINISTIC BEGIN
+					IF state = '42704' THEN SIGNAL SQLSTATE '42704' SET MESSAGE_TEXT = 'odd row', MYSQL_ERRNO = 3636;
+					ELSEIF state IS NOT NULL THEN SIGNAL SQLSTATE 'HY000' SET MESSAGE_TEXT = 'odd row', MYSQL_ERRNO = 1114;
+					END IF; RETURN 1; END`))
+		d := db.documents(t, "t", "SELECT id, fails(state) AS v FROM t")
+
+		for _, state := range []string{"42704", "53400", "0A000", "55000", "ZZ123"} {
+			db.run(t, "UPDATE t SET state = CASE id WHEN 1 THEN '"+state+"' END")
+			checkDocuments(t, d, "1", "refused: odd row")
+			checkDocuments(t, d, "1", "refused: odd row", "2", `{"id":2,"v":1}`)
+
+			db.run(t, "UPDATE t SET state = '"+state+"'")
+			_, err := load(t.Context(), d, "1", "2")
+			if err == nil || !strings.Contains(err.Error(), "odd row") || strings.Contains(err.Error(), "slot") {
+				t.Errorf("%s for all rows: got %v, want the server's message, and nothing about slots", state, err)
+			}
+		}
+	})
+}
+
 func TestLoad_RejectsOnlyTheDocumentThatTakesTooLongToQuery(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	onEachServer(t, func(t *testing.T, db database) {

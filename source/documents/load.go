@@ -6,12 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 const (
@@ -21,9 +21,6 @@ const (
 	// changes to the table's key, and replaces the plan: a plan that was made for an empty table
 	// scans all rows.
 	statementLifetime = 10 * time.Second
-	// maxSlowKeysInARow is how many keys in a row may time out, each in its own statement, before
-	// the whole load fails. This limits the server time that a slow query wastes.
-	maxSlowKeysInARow = 5
 )
 
 // Key holds the values of the columns of a key.
@@ -40,8 +37,8 @@ type Statement interface {
 	MainTableFilter() MainTableFilter
 	// Run runs the query for the given keys. For each result row, it calls the callback with the
 	// index of the row's key in keys. The keys must match exactly (see ValuesHaveSameText). Run
-	// returns a RowError if a single row may have caused the failure and the connection is still
-	// usable. For guard, see source.Guard. It obeys source.RowLimitOf.
+	// returns a RowError for any failure but those of the connection, a lock or a privilege. For
+	// guard, see source.Guard. It obeys source.RowLimitOf.
 	Run(ctx context.Context, keys []Key, guard []source.Commit, found func(n int, fields []source.Field)) error
 	// Renew replaces the plan, with far fewer round trips than Conn.Prepare. It returns ErrOutdated
 	// if the table's key or the query's columns may have changed.
@@ -69,22 +66,6 @@ type MainTableFilter struct {
 	Needed bool
 }
 
-// RowError is a statement failure that may have been caused by one of its rows.
-type RowError struct {
-	Slow bool // the server canceled the statement after Timeout
-	Err  error
-}
-
-func (e *RowError) Error() string {
-	if e.Slow {
-		return fmt.Sprintf("the query takes more than %s for this row", Timeout)
-	}
-	return "the query fails for this row: " + e.Err.Error()
-}
-
-// Unwrap returns the cause.
-func (e *RowError) Unwrap() error { return e.Err }
-
 // ValuesHaveSameText reports whether a row's value has exactly the same text as a key's value. The
 // database's own comparison is not enough, because it may return bob for the key Bob.
 func ValuesHaveSameText(a, b source.Value) bool {
@@ -111,6 +92,7 @@ type documents[C Conn] struct {
 	plans    *planChoice     // nil: always the ordinary plan
 	guard    []source.Commit // see Guarded
 	keysOnly bool
+	goodKey  *atomic.Pointer[string] // has lately had a document: see blame
 	// checkCaughtUp fails unless a connection's read replica has caught up with the primary. It is
 	// nil on the primary.
 	checkCaughtUp connUse[C]
@@ -119,6 +101,7 @@ type documents[C Conn] struct {
 // NewDocumentReader implements source.Loader. It does not connect.
 func (l *Loader[C]) NewDocumentReader(q source.Query) source.Documents {
 	d := &documents[C]{Loader: l, query: q, maxBatch: pace.NewSize(maxKeys), cost: &costSamples{}, plans: &planChoice{}}
+	d.goodKey = new(atomic.Pointer[string])
 	if l.replica != nil {
 		return replicated[C]{d}
 	}
@@ -185,6 +168,8 @@ type load[C Conn] struct {
 	callbackErr error // the first error that each returned
 	slow        int   // consecutive keys that timed out individually
 	retrying    bool  // a statement has failed
+	began       time.Time
+	lastFound   *string // in keys: the last one that has had a document
 }
 
 // Load implements source.Documents.
@@ -196,7 +181,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 		})
 	}
 
-	l := &load[C]{documents: d, keys: keys, each: each}
+	l := &load[C]{documents: d, keys: keys, each: each, began: time.Now()}
 	if d.keysOnly {
 		if err := l.probeRanges(ctx); err != nil {
 			return err
@@ -217,60 +202,6 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	}
 
 	return nil
-}
-
-// loadKeysOrBisect loads keys[start:end]. If that fails with a RowError, it bisects the
-// range, down to a single key.
-func (l *load[C]) loadKeysOrBisect(ctx context.Context, start, end int) error {
-	var failed *RowError
-	bulk := len(l.keys) > pace.Combined || l.isBulk(end-start)
-	err := l.withPrioritizedConn(ctx, bulk, func(ctx context.Context, k *pooledConn[C]) error {
-		elapsed := k.startStopwatch()
-		err := l.runStatement(ctx, k, start, end)
-		if work, _ := elapsed(); err == nil {
-			l.cost.add(end-start, work)
-			return l.tryPlansIfDue(ctx, k, start, end, work)
-		}
-
-		l.retrying = true
-		if !errors.As(err, &failed) {
-			return err
-		}
-
-		if failed.Slow {
-			delete(k.statements, cacheKey(l.query)) // a new plan may be faster
-		}
-		return nil
-	})
-
-	if errors.Is(err, source.ErrRowTooLarge) { // unlike a RowError, it has closed the connection
-		failed, err = &RowError{Err: source.ErrRowTooLarge}, nil
-	}
-
-	switch half := (end - start) / 2; {
-	case l.callbackErr != nil:
-		return l.callbackErr
-	case err != nil:
-		return err
-	case failed == nil:
-		l.slow = 0
-		return nil
-	case half > 0:
-		if failed.Slow {
-			l.maxBatch.Shrink(end - start)
-		}
-		if err := l.loadKeysOrBisect(ctx, start, start+half); err != nil {
-			return err
-		}
-		return l.loadKeysOrBisect(ctx, start+half, end)
-	case failed.Slow:
-		if l.slow++; l.slow >= maxSlowKeysInARow {
-			return faults.NewRetryableFault(fmt.Sprintf("the query took more than %s per row for %d rows of %s", Timeout, l.slow, l.query.Table),
-				"run kafkasync check, which lists the query's full table scans and the missing indexes")
-		}
-	}
-
-	return l.each(start, nil, failed)
 }
 
 // runStatement loads the documents of l.keys[from:to], without retrying.
@@ -308,6 +239,7 @@ func (l *load[C]) runStatement(ctx context.Context, k *pooledConn[C], from, to i
 			return
 		}
 		seen[n] = true
+		l.lastFound = &l.keys[indexes[n]]
 		l.emitDocument(indexes[n], fields, nil)
 	})
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/internal/lib/pace"
 	"github.com/kafkasync/kafkasync/source"
@@ -25,6 +26,7 @@ func (d *documents[C]) KeysOnly() source.Documents {
 	probe.maxBatch = pace.NewSize(maxKeys)
 	probe.cost = &costSamples{}
 	probe.plans = nil
+	probe.goodKey = new(atomic.Pointer[string])
 	return &probe
 }
 

@@ -115,6 +115,7 @@ func (r replicated[C]) readerOnReplica(check connUse[C]) source.Documents {
 		maxBatch:      pace.NewSize(maxKeys),
 		cost:          r.cost,
 		plans:         r.plans,
+		goodKey:       r.goodKey,
 		checkCaughtUp: check,
 	}
 }

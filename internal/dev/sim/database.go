@@ -50,6 +50,7 @@ type Database struct {
 	ClockOffset atomic.Int64       // a time.Duration
 	Lookups     Link               // from the nodes
 	Busy        atomic.Bool        // the result of a throttle query
+	RowFault    atomic.Pointer[RowFault]
 
 	mu      sync.Mutex
 	epoch   uint64 // of the last pipeline run that has opened the slot

@@ -38,7 +38,14 @@ func (d simDocuments) AwaitVisible(ctx context.Context, commits []source.Commit)
 	return d.db.standby.awaitVisible(ctx, commits)
 }
 
-func (d simDocuments) Load(_ context.Context, keys []string, each func(int, []source.Field, error) error) error {
+func (d simDocuments) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	if fault := d.db.RowFault.Load(); fault != nil {
+		return d.loadWithFault(ctx, *fault, keys, each)
+	}
+	return d.load(keys, each)
+}
+
+func (d simDocuments) load(keys []string, each func(int, []source.Field, error) error) error {
 	result, err := d.db.evaluate(d.query)
 	added := d.db.addedFields(d.query)
 	for i, key := range keys {

@@ -224,36 +224,32 @@ func (s *documentStatement) emitRowIfKeyRequested(row []source.Value, asked *key
 	return nil
 }
 
-// Error codes for which the library has no constants.
-const (
-	erInvalidValue      = 1525
-	erFirstOfRegexp     = 3685
-	erLastOfRegexp      = 3700
-	erCannotConvert     = 3854
-	erImpossibleCharset = 3988
-)
-
-// classifyRunError is like classifyError, but also recognizes errors that a particular key or row
-// caused.
+// classifyRunError is like classifyError, but returns a RowError if a key or a row may be the cause.
 func (s *documentStatement) classifyRunError(err error) error {
 	if isOtherServer(err) {
 		return documents.OtherServerFault()
 	}
 
-	var serverErr *mysql.MyError
-	switch {
-	case !errors.As(err, &serverErr):
-	case server.IsStatementTimeout(err):
-		return &documents.RowError{Slow: true, Err: serverMessage{serverErr}}
-	// Cardinality violation, data exception, or SIGNAL in a function.
-	case slices.Contains([]string{"21", "22", "45"}, sqlStateClass(serverErr)),
-		serverErr.Code >= erFirstOfRegexp && serverErr.Code <= erLastOfRegexp,
-		server.HasErrorCode(err, mysql.ER_CANT_AGGREGATE_2COLLATIONS, mysql.ER_CANT_AGGREGATE_3COLLATIONS, mysql.ER_CANT_AGGREGATE_NCOLLATIONS, mysql.ER_INVALID_CHARACTER_STRING,
-			mysql.ER_OUT_OF_SORTMEMORY, mysql.ER_REGEXP_ERROR, erInvalidValue, erCannotConvert, erImpossibleCharset):
-		return &documents.RowError{Err: serverMessage{serverErr}}
+	serverErr, ok := errors.AsType[*mysql.MyError](err)
+	slow := server.IsStatementTimeout(err)
+	if !ok || !slow && concernsSession(serverErr) {
+		return s.classifyError(err)
 	}
+	return &documents.RowError{Slow: slow, Err: serverMessage{serverErr}, ForAll: s.classifyError(err)}
+}
 
-	return s.classifyError(err)
+// concernsSession reports whether an error is one of the connection, a lock or a privilege.
+func concernsSession(serverErr *mysql.MyError) bool {
+	// A proxy reports the loss of its server with the codes of a client, or with its own.
+	const firstOfClient, lastOfClient, firstOfProxySQL, lastOfProxySQL = 2000, 2999, 9000, 9999
+	code := serverErr.Code
+	isOfProxy := code >= firstOfClient && code <= lastOfClient || code >= firstOfProxySQL && code <= lastOfProxySQL
+
+	// The SQLSTATE classes are 08 (connection), 25 (read-only), 28 (login), 40 (deadlock), 70 (KILL).
+	return isOfProxy || slices.Contains([]string{"08", "25", "28", "40", "70"}, sqlStateClass(serverErr)) ||
+		server.HasErrorCode(serverErr, mysql.ER_LOCK_WAIT_TIMEOUT, mysql.ER_TABLE_DEF_CHANGED, mysql.ER_NEED_REPREPARE,
+			mysql.ER_DBACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR,
+			mysql.ER_PROCACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR)
 }
 
 // sqlStateClass returns the first two characters of an SQLSTATE.

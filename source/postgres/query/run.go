@@ -156,26 +156,28 @@ func encodeTextArray(keys []documents.Key, column int) []byte {
 	return append(array, '}')
 }
 
-// classifyRunError is like server.Classify, but returns a RowError if a row may be the cause.
+// classifyRunError is like classifyError, but returns a RowError if a row may be the cause.
 func (s *documentStatement) classifyRunError(err error) error {
 	if isOtherServer(err) {
 		return documents.OtherServerFault()
 	}
 
-	var refused *pgconn.PgError
-	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" {
+	refused, ok := errors.AsType[*pgconn.PgError](err)
+	if !ok || refused.SeverityUnlocalized != "ERROR" || concernsSession(refused) {
 		return s.classifyError(err)
 	}
 
-	// The SQLSTATEs mean, in order: a subquery with several rows, a bad value, a domain check, four
-	// classes of function errors, a value that is too large, and the code that extensions such as
-	// PostGIS use to reject a value.
-	ofValues := []string{"21", "22", "23", "2F", "38", "39", "P0", "54000", "XX000"}
 	const canceled = "57014"
-	if refused.Code == canceled || slices.ContainsFunc(ofValues, func(class string) bool { return strings.HasPrefix(refused.Code, class) }) {
-		return &documents.RowError{Slow: refused.Code == canceled, Err: serverMessage{refused}}
-	}
-	return s.classifyError(err)
+	return &documents.RowError{Slow: refused.Code == canceled, Err: serverMessage{refused}, ForAll: s.classifyError(err)}
+}
+
+// concernsSession reports whether an error is one of the connection, a lock or a privilege.
+func concernsSession(refused *pgconn.PgError) bool {
+	// In order: the connection, a read-only transaction, a pooler that has lost the prepared
+	// statement, a deadlock or a conflict with recovery, a lock timeout, and a privilege.
+	prefixes := []string{"08", "25", "26", "40", lockNotAvailable, "42501"}
+	return server.IsLockTableFull(refused) ||
+		slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(refused.Code, prefix) })
 }
 
 // classifyError reports err as a fault in the user's query, unless the server or the connection

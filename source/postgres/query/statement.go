@@ -112,7 +112,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	// Run the statement once with no keys, because the server checks privileges only at execution.
 	if err := s.Run(ctx, nil, nil, nil); err != nil {
 		if failed, ok := errors.AsType[*documents.RowError](err); ok && !failed.Slow { // no rows were read
-			return nil, documents.InvalidQueryFault(s.spec, -1, failed.Err)
+			return nil, failed.OfAllRows(s.spec)
 		}
 		return nil, err
 	}

@@ -126,6 +126,17 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 			// Retry, because locks may be released in a moment.
 			return &kafkasync.Fault{What: "the server's lock table is full", Fix: FixLocks}
 		}
+	case "53400": // also that of temp_file_limit
+		if MatchesMessageOrRoutine(pg, "replication slots", "ReplicationSlotCreate") {
+			return faults.NewRetryableFault("all replication slots are in use",
+				"drop an unused slot (SELECT slot_name, active FROM pg_replication_slots), or raise max_replication_slots and restart Postgres")
+		}
+	case "55006": // also that of a table or a database in use
+		if MatchesMessageOrRoutine(pg, "replication slot", "ReplicationSlotAcquire") {
+			return faults.NewRetryableFault("the replication slot is in use by another process",
+				"no action is needed if a node was just replaced (the server releases the slot within "+
+					"wal_sender_timeout); otherwise stop the other process")
+		}
 	case "58P01":
 		// This code (undefined_file) does not say which file is missing, and the cause may be
 		// temporary. For example, pgoutput.so is missing for a moment during a package upgrade.
@@ -230,12 +241,8 @@ func faultForSQLState(code string) *kafkasync.Fault {
 		return faults.NewRetryableFault("the server has no free connection or walsender",
 			"close unused connections, or raise max_connections or max_wal_senders and restart Postgres")
 	case "53400":
-		return faults.NewRetryableFault("all replication slots are in use",
-			"drop an unused slot (SELECT slot_name, active FROM pg_replication_slots), or raise max_replication_slots and restart Postgres")
-	case "55006":
-		return faults.NewRetryableFault("the replication slot is in use by another process",
-			"no action is needed if a node was just replaced (the server releases the slot within "+
-				"wal_sender_timeout); otherwise stop the other process")
+		return faults.NewRetryableFault("the statement exceeds a limit in the server's settings",
+			"raise the setting that the server's message names")
 	case "57014":
 		return &kafkasync.Fault{What: "the server cancelled the statement"}
 	case "57P01":

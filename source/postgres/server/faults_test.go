@@ -29,8 +29,9 @@ func TestClassifyError_ClassifiesServerErrorsBySQLState(t *testing.T) {
 		class kafkasync.Class
 		what  string
 	}{
-		{"slot in use", pgconn.PgError{Code: "55006"}, kafkasync.Wait, "in use by another process"},
-		{"no free slot", pgconn.PgError{Code: "53400"}, kafkasync.Wait, "all replication slots are in use"},
+		{"slot in use", pgconn.PgError{Code: "55006", Routine: "ReplicationSlotAcquire"}, kafkasync.Wait, "in use by another process"},
+		{"no free slot", pgconn.PgError{Code: "53400", Routine: "ReplicationSlotCreate"}, kafkasync.Wait, "all replication slots are in use"},
+		{"temp_file_limit", pgconn.PgError{Code: "53400", Routine: "FileWriteV"}, kafkasync.Wait, "exceeds a limit"},
 		{"no free walsender", pgconn.PgError{Code: "53300"}, kafkasync.Wait, "no free connection or walsender"},
 		{
 			"wal_level",

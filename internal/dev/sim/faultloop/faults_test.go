@@ -61,6 +61,8 @@ func faultKinds() []faultKind {
 		{"slow publishes", kafka, slowPublishes},
 		{"publishes that time out", kafka, failPublishes},
 		{"lookups that time out", database, failLookups},
+		{"a query that fails for one row", database, failOneRow},
+		{"a query that fails for all rows", database, failAllRows},
 
 		{"writes that fail halfway", stores, failWrites},
 		{"writes that succeed but report failure", stores, loseWriteResponses},
@@ -181,6 +183,47 @@ func failPublishes(l *faultLoop, _ string, f *fault) effect {
 
 func failLookups(l *faultLoop, _ string, f *fault) effect {
 	return impairLink(&l.DB.Lookups, f.delay, sim.ErrInjected)
+}
+
+// failOneRow lasts until the other rows of every partition have got past that row.
+func failOneRow(l *faultLoop, _ string, f *fault) effect {
+	const first, last = 2001, 2020 // out of the random writer's reach
+	bad := fmt.Sprint(first + f.choice%(last-first))
+
+	failing := l.failRows(f, func(id string) bool { return id == bad })
+	l.DB.Commit(sim.Steps(sourcetest.Insert, first, last, "beside a bad row"))
+
+	othersAreWritten := func() bool {
+		visible := l.Target.Visible(true)
+		for id := first; id <= last; id++ {
+			if key := fmt.Sprint(id); key != bad && visible[key] == "" {
+				return false
+			}
+		}
+		return true
+	}
+
+	return effect{felt: func() bool { return failing.felt() && othersAreWritten() }, end: func() {
+		failing.end()
+		l.DB.Commit(sim.Steps(sourcetest.Update, first, last, "corrected"))
+	}}
+}
+
+func failAllRows(l *faultLoop, _ string, f *fault) effect {
+	return l.failRows(f, func(string) bool { return true })
+}
+
+// failRows makes the stores' queries fail for some rows, with a random error code.
+func (l *faultLoop) failRows(f *fault, fails func(id string) bool) effect {
+	var felt atomic.Bool
+	l.DB.RowFault.Store(new(sim.RowFault(func(id string) error {
+		if !fails(id) {
+			return nil
+		}
+		felt.Store(true)
+		return fmt.Errorf("error %05d", f.choice%100_000)
+	})))
+	return effect{felt: felt.Load, end: func() { l.DB.RowFault.Store(nil) }}
 }
 
 // impairLink makes each round trip take a while, and end with err.
