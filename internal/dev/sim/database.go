@@ -21,6 +21,7 @@ import (
 
 // The queries that Database evaluates.
 const (
+	WholeRows  = ""
 	AllItems   = "SELECT id, name FROM items"
 	FewItems   = "SELECT id, name FROM items WHERE id < 10"
 	UpperItems = "SELECT id, upper(name) AS name FROM items"
@@ -49,6 +50,7 @@ type Database struct {
 	ClockOffset atomic.Int64       // a time.Duration
 	Lookups     Link               // from the nodes
 	Busy        atomic.Bool        // the result of a throttle query
+	RowFault    atomic.Pointer[RowFault]
 
 	mu      sync.Mutex
 	epoch   uint64 // of the last pipeline run that has opened the slot
@@ -57,6 +59,7 @@ type Database struct {
 	note    string           // of the last order line
 	notes   map[int64]string // by order; JoinedItems expects at most one line for each
 	renamed bool             // items.name is now items.title
+	added   []source.Field   // see AddColumn
 
 	standby standby
 }
@@ -212,23 +215,36 @@ func (d *Database) RefreshView(last int64) {
 	maps.DeleteFunc(d.view, func(id int64, _ string) bool { return id > last })
 }
 
+// RenameColumn renames items.name to title, or back.
 func (d *Database) RenameColumn() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.renamed = true
+	d.renamed = !d.renamed
+}
+
+// prepare fails if a query names a column that does not exist.
+func (d *Database) prepare(query string) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if query == WholeRows || d.renamed == (query == FewTitles) {
+		return nil
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  "the query fails",
+		Err:   &source.QueryError{Err: errors.New("no such column")},
+	}
 }
 
 // evaluate returns the names that a query returns, by ID.
 func (d *Database) evaluate(query string) (map[string]string, error) {
+	if err := d.prepare(query); err != nil {
+		return nil, err
+	}
+
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.renamed != (query == FewTitles) {
-		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait,
-			What:  "the query fails",
-			Err:   &source.QueryError{Err: errors.New("no such column")},
-		}
-	}
 
 	result := map[string]string{}
 	for id, name := range d.items {
@@ -260,7 +276,12 @@ func (d *Database) ResultColumns(_ context.Context, q source.Query) ([]source.Re
 	if _, err := d.evaluate(q.SQL); err != nil {
 		return nil, err
 	}
-	return []source.ResultColumn{{Name: "id", Key: true}, {Name: "name"}}, nil
+
+	columns := []source.ResultColumn{{Name: "id", Key: true}, {Name: "name"}}
+	for _, f := range d.addedFields(q.SQL) {
+		columns = append(columns, source.ResultColumn{Name: f.Name, Type: f.Type})
+	}
+	return columns, nil
 }
 
 func (d *Database) AnalyzeDependencies(_ context.Context, q source.Query) (*source.Trace, error) {

@@ -10,6 +10,23 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
+// AddColumn adds a column to items, with the same value in each row. Only WholeRows selects it.
+func (d *Database) AddColumn(column source.Field) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.added = append(d.added, column)
+}
+
+func (d *Database) addedFields(query string) []source.Field {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+
+	if query != WholeRows {
+		return nil
+	}
+	return d.added
+}
+
 type simDocuments struct {
 	sourcetest.PlainDocuments
 
@@ -21,14 +38,22 @@ func (d simDocuments) AwaitVisible(ctx context.Context, commits []source.Commit)
 	return d.db.standby.awaitVisible(ctx, commits)
 }
 
-func (d simDocuments) Load(_ context.Context, keys []string, each func(int, []source.Field, error) error) error {
+func (d simDocuments) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	if fault := d.db.RowFault.Load(); fault != nil {
+		return d.loadWithFault(ctx, *fault, keys, each)
+	}
+	return d.load(keys, each)
+}
+
+func (d simDocuments) load(keys []string, each func(int, []source.Field, error) error) error {
 	result, err := d.db.evaluate(d.query)
+	added := d.db.addedFields(d.query)
 	for i, key := range keys {
 		if name, ok := result[key]; ok && err == nil {
-			err = each(i, []source.Field{
+			err = each(i, append([]source.Field{
 				{Name: "id", Value: source.Value{Kind: source.Int, Bytes: []byte(key)}},
 				{Name: "name", Value: source.Value{Kind: source.Text, Bytes: []byte(name)}},
-			}, nil)
+			}, added...), nil)
 		}
 	}
 	return err
@@ -49,6 +74,10 @@ func (d simDocuments) KeysOnly() source.Documents { return simKeys{d} }
 type simKeys struct{ simDocuments }
 
 func (k simKeys) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	if err := k.db.prepare(k.query); err != nil { // a real loader learns the key from the query
+		return err
+	}
+
 	all, _, err := k.Keys(ctx, "", math.MaxInt)
 	for i, key := range keys {
 		if _, exists := slices.BinarySearch(all, key); exists && err == nil {

@@ -217,6 +217,11 @@ func nextChunkToLoad(docs []target.Document, maxDocs int, rejectedBefore map[str
 	return slices.Clone(docs)
 }
 
+// IsRefusal reports whether the database has rejected a statement, and would do so again.
+func IsRefusal(err error) bool {
+	return errors.As(err, new(*source.QueryError)) || errors.As(err, new(*source.DeniedError))
+}
+
 // errBatchTooLarge means that documents must be loaded in smaller parts.
 var errBatchTooLarge = errors.New("the batch of documents is too large to load in one query")
 
@@ -277,6 +282,10 @@ func (l *Loader) LoadBodies(ctx context.Context, docs []target.Document, limit i
 
 // encode appends the document of a row. Its error is a target.ContentError.
 func (l *Loader) encode(dst []byte, fields []source.Field) ([]byte, error) {
+	if leavesOut := l.cfg.LeavesOut; leavesOut != nil && slices.ContainsFunc(fields, leavesOut) {
+		fields = slices.DeleteFunc(slices.Clone(fields), leavesOut)
+	}
+
 	fields, err := route.DocumentFields(fields, l.cfg.Definition.Document)
 	if err == nil {
 		dst, err = route.AppendDocument(dst, fields, l.cfg.Encoding, l.cfg.Definition.Booleans)

@@ -112,7 +112,7 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	// Run the statement once with no keys, because the server checks privileges only at execution.
 	if err := s.Run(ctx, nil, nil, nil); err != nil {
 		if failed, ok := errors.AsType[*documents.RowError](err); ok && !failed.Slow { // no rows were read
-			return nil, documents.InvalidQueryFault(s.spec, -1, failed.Err)
+			return nil, failed.OfAllRows(s.spec)
 		}
 		return nil, err
 	}
@@ -257,9 +257,9 @@ func (s *documentStatement) buildPerKeySQL(columns []pgconn.FieldDescription, ty
 
 	for i, f := range columns {
 		column := "d." + quoteName(f.Name)
-		field := source.Field{Name: f.Name}
 		decoder := pgoutput.TextDecoder(f.DataTypeOID)
 		result := source.ResultColumn{Name: f.Name, Type: dataTypeOfResultColumn(f, types[i]), Key: slices.Contains(keyIndexes, i)}
+		field := source.Field{Name: f.Name, Type: result.Type, Key: result.Key}
 
 		switch {
 		case s.spec.Exact:
