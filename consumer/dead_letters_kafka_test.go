@@ -82,6 +82,24 @@ func testDeadLettersAreClosed(t *testing.T, s *kafkaFixture) {
 	}
 }
 
+func TestRedrive_RefusesCompactedTopic(t *testing.T) {
+	t.Parallel()
+	s, _ := newKfakeFixture(t, 1)
+
+	topic := kmsg.NewCreateTopicsRequestTopic()
+	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = "compacted", 1, 1
+	topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "cleanup.policy", Value: new("compact")}}
+
+	req := kmsg.NewPtrCreateTopicsRequest()
+	req.Topics = append(req.Topics, topic)
+	request[*kmsg.CreateTopicsResponse](t, s, req)
+
+	err := consumer.Redrive(t.Context(), s.config(), []consumer.DeadLetter{{Topic: "compacted", Consumer: "indexer", Key: []byte("1")}})
+	if want := "kafkasync consumer rebuild indexer"; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want a refusal with %q", err, want)
+	}
+}
+
 func (f *kafkaFixture) topicSetting(t *testing.T, topic, name string) string {
 	t.Helper()
 	resource := kmsg.NewDescribeConfigsRequestResource()

@@ -16,7 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/internal/kafka/group/broker"
 	"github.com/kafkasync/kafkasync/internal/kafka/scan"
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 )
 
 // DeadLetter is a record of a dead-letter topic.
@@ -174,8 +176,8 @@ func decodeDeadLetter(partition int32, r *group.Record) (*DeadLetter, bool) {
 // Redrive sends dead-lettered messages back to their original topics, byte for byte, and returns
 // once all are acknowledged. Every consumer of those topics receives them, except that the letter
 // of an OnChange is addressed to its own consumer. A letter stays open until its message has
-// succeeded. Sending it twice costs work, but does no harm. Redrive connects with cfg.Brokers,
-// cfg.Kafka and cfg.Token.
+// succeeded. Sending it twice costs work, but does no harm. Redrive refuses a compacted topic. It
+// connects with cfg.Brokers, cfg.Kafka and cfg.Token.
 func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	byTopic := map[string][]broker.Record{}
 	for i := range letters {
@@ -184,11 +186,36 @@ func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	}
 
 	for _, topic := range slices.Sorted(maps.Keys(byTopic)) {
+		first := slices.IndexFunc(letters, func(l DeadLetter) bool { return l.Topic == topic })
+		if err := cfg.refuseCompactedTopic(ctx, &letters[first]); err != nil {
+			return err
+		}
+
 		if err := cfg.sendRecords(ctx, topic, byTopic[topic]); err != nil {
 			return fmt.Errorf("sending %d messages back to topic %s: %w", len(byTopic[topic]), topic, err)
 		}
 	}
 	return nil
+}
+
+// refuseCompactedTopic keeps an old message from becoming the last record of its key, where it would
+// bring back a deleted row or an old payload.
+func (c Config) refuseCompactedTopic(ctx context.Context, letter *DeadLetter) error {
+	c = c.toolFor(letter.Topic)
+	if err := c.prepare(); err != nil {
+		return err
+	}
+
+	if compacted, err := c.isCompacted(ctx, letter.Topic); err != nil || !compacted {
+		return err
+	}
+
+	return new(kafkasync.Fault{
+		Class: kafkasync.Stop,
+		What:  fmt.Sprintf("the topic %s is compacted, so it takes no redrive", letter.Topic),
+		Risk:  "an old message would replace its row's newest record, or its tombstone",
+	}).WithFix("send the current rows instead: " + step.Command(quote.Kafkasync("consumer rebuild", letter.Consumer).String()) +
+		"\nthen discard the letters of the rows that no longer exist")
 }
 
 // Discard closes the rows of dead letters in topic, without repairing them. It connects as Redrive

@@ -3,6 +3,8 @@ package consumer
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
@@ -20,6 +22,28 @@ func (c Config) topicExists(ctx context.Context, topic string) (bool, error) {
 
 	found, err := (&rdkafka.Offsets{Admin: admin}).ListPartitions(ctx, []string{topic})
 	return len(found) > 0, err
+}
+
+// isCompacted returns false for a topic that is missing, or whose settings an ACL hides.
+func (c Config) isCompacted(ctx context.Context, topic string) (bool, error) {
+	admin, err := rdkafka.NewAdmin("kafkasync-consumer", c.Brokers, c.Kafka, c.Token)
+	if err != nil {
+		return false, c.badPropertiesFault(err)
+	}
+	defer rdkafka.CloseWithTimeout(admin.Close)
+
+	ctx, cancel := context.WithTimeout(ctx, groupOffsetsTimeout)
+	defer cancel()
+
+	found, err := admin.DescribeConfigs(ctx, []ck.ConfigResource{{Type: ck.ResourceTopic, Name: topic}}, rdkafka.TimeoutOption(ctx))
+	if err != nil {
+		return false, fmt.Errorf("reading the settings of topic %s: %w", topic, c.explainKafkaError(err))
+	}
+
+	compacts := func(r ck.ConfigResourceResult) bool {
+		return strings.Contains(r.Config["cleanup.policy"].Value, "compact")
+	}
+	return slices.ContainsFunc(found, compacts), nil
 }
 
 func (c Config) refuseMissingTopic(_ context.Context, topic string) error {

@@ -243,3 +243,9 @@ func TestRename_IsReportedAlthoughOtherRulesHaveItsTopic(t *testing.T) {
 		event{kind: swap, at: 2 * second},
 		event{kind: rename, at: 3 * second, choice: losesRule})
 }
+
+func TestDeadLetters_OfCompactedTopicAreClosedByRebuild(t *testing.T) {
+	mustPass(t, setup{compacted: true, payload: true}, []readerSpec{{kind: library, deadLetters: true}},
+		event{kind: poison, lasts: minute},
+		event{kind: detach, at: 10 * second})
+}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -128,6 +129,10 @@ func (w *world) redrive(r *reader) {
 	}
 
 	r.redrives++
+	if w.plan.compacted { // the command refuses, and advises this
+		w.rebuildReader(r)
+	}
+
 	open := letters.OpenOffsets()[0]
 	w.visitLetterTopic(r, func(record *group.Record) {
 		if !open[record.Offset] {
@@ -147,7 +152,13 @@ func (w *world) redriveLetter(r *reader, letter *group.Record) error {
 	m.Topic = w.topicOfName(m.Table)
 	w.note("redriving the row %s of %s for %s", m.Key, m.Table, r.name)
 
-	if w.catalog.wasDropped(firstNameOf(m.Table)) && m.Op != kafkasync.Truncated {
+	table := firstNameOf(m.Table)
+	id, _ := strconv.ParseInt(string(m.Key), 10, 64)
+	if w.plan.compacted && (m.Sweep > 0 || w.catalog.rowsOf(table)[id] != "") {
+		return nil // the rebuild closes it
+	}
+
+	if w.plan.compacted || w.catalog.wasDropped(table) && m.Op != kafkasync.Truncated {
 		headers, _ := m.AppendHeaders(nil, nil)
 		closing := deadletter.Resolution(r.name, m.Topic, broker.Record{Key: m.Key, Value: m.Value, Headers: headers})
 		closing = deadletter.ForChange(closing, r.changeIDOfLetter(&m))
