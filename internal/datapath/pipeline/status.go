@@ -252,6 +252,10 @@ func (s *Status) beginRun(epoch uint64, at source.Position, now time.Time) {
 	defer s.mu.Unlock()
 
 	s.lag.resetOnPipelineStart(epoch == s.epoch+1, now)
+	if at != s.position { // a recovery has skipped that change, and an idle log brings no other
+		s.lag.oldestFromPreviousRun = time.Time{}
+	}
+
 	s.epoch = epoch
 	s.position = at
 	s.open = Transaction{}

@@ -249,3 +249,10 @@ func TestDeadLetters_OfCompactedTopicAreClosedByRebuild(t *testing.T) {
 		event{kind: poison, lasts: minute},
 		event{kind: detach, at: 10 * second})
 }
+
+func TestLag_ForgetsChangeThatRecoveryHasSkipped(t *testing.T) {
+	mustPass(t, setup{sharedTopic: true}, oneSync,
+		event{kind: refuseTopics, lasts: 100 * second},
+		event{kind: write, at: 40 * second},
+		event{kind: loseWAL, at: 50 * second})
+}

@@ -151,21 +151,12 @@ func (w *world) judgeRemoval(r *reader, table string, id int64) {
 	w.fail(harmless, "%s has removed the row %d of %s, which exists", r.name, id, table)
 }
 
-// isRepeatedTruncate reports whether the truncate with a version is one that an earlier run has
-// published too.
-func (w *world) isRepeatedTruncate(version int64) bool {
-	first := map[string]int64{} // the lowest seq, by position
-	for _, m := range w.Kafka.Records() {
-		if m.Op != kafkasync.Truncated || m.Dropped {
-			continue
-		}
-
-		first[m.Pos] = cmp.Or(first[m.Pos], m.Seq)
-		if m.Seq == version/2 {
-			return first[m.Pos] < m.Seq
-		}
-	}
-	return false
+// isLoggedTruncate reports whether the truncate with a version is from the log. It may remove rows
+// that a backfill or an earlier run has sent ahead, because their inserts follow it.
+func (w *world) isLoggedTruncate(version int64) bool {
+	return slices.ContainsFunc(w.Kafka.Records(), func(m kafkasync.Message) bool {
+		return m.Op == kafkasync.Truncated && !m.Dropped && m.Seq == version/2
+	})
 }
 
 // judgeFailedRestore looks for a sweep since a table was emptied.

@@ -163,10 +163,10 @@ func (r *reader) write(table string, id int64, row stored) {
 }
 
 func (r *reader) truncate(table string, version int64) {
-	isRepeat := r.world.isRepeatedTruncate(version)
+	isLogged := r.world.isLoggedTruncate(version)
 
 	for _, id := range r.below(table, version) {
-		if isRepeat { // the rows that were inserted after it follow again
+		if isLogged {
 			r.put(table, id, stored{version: version})
 		} else {
 			r.write(table, id, stored{version: version})
