@@ -3,6 +3,7 @@ package stream
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/bench/database"
 	"github.com/kafkasync/kafkasync/bench/report"
@@ -80,7 +81,9 @@ func (p *pipeline) startTracking(columns ...string) func(context.Context) (*Publ
 }
 
 func trackingMarkdown(rivals contenders, samples map[string][]sample) string {
-	text := "## Tracked columns\n\n" + report.Header("", "rows/s", "ratio", "CPU us/row", "ratio", "with the server's sender, us/row", "ratio")
+	var text strings.Builder
+	text.WriteString("## Tracked columns\n\n")
+	text.WriteString(report.Header("", "rows/s", "ratio", "CPU us/row", "ratio", "with the server's sender, us/row", "ratio"))
 
 	withSender := func(s sample) float64 { return s.microsecondsPerRow(s.cpu + s.sender) }
 	for _, c := range rivals {
@@ -89,7 +92,7 @@ func trackingMarkdown(rivals contenders, samples map[string][]sample) string {
 			own, base := slicesx.Map(samples[c.name], figure), slicesx.Map(samples[rivals[0].name], figure)
 			cells = append(cells, fmt.Sprintf("%.1f", report.Median(own)), fmt.Sprintf("%.2f", report.Median(report.Ratios(own, base))))
 		}
-		text += report.Row(cells...)
+		text.WriteString(report.Row(cells...))
 	}
-	return text
+	return text.String()
 }

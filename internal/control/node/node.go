@@ -138,7 +138,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 	}
 	n.handover = &leadershipHandover{report: n.report, transfer: n.raft.TransferLeadership, log: log}
 
-	metrics = web.NewMetrics(n.report.IsLeader, n.report.PipelineSnapshots, n.report.PipelineMetrics, n.delays.Metrics)
+	metrics = web.NewMetrics(n.report.IsLeader, n.report.SnapshotsForMetrics, n.report.PipelineMetrics, n.delays.Metrics)
 	metrics.DroppedLogLines = parts.DroppedLogLines
 	metrics.ExpiredConsumers = n.report.ExpiredConsumers
 	metrics.Consumers = n.report.ConsumersForMetrics

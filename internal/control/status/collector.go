@@ -169,6 +169,15 @@ func (c *Collector) PipelineSnapshots() []pipeline.Snapshot {
 	return all
 }
 
+// SnapshotsForMetrics is PipelineSnapshots with the counters of each table and topic.
+func (c *Collector) SnapshotsForMetrics() []pipeline.Snapshot {
+	all := c.PipelineSnapshots()
+	for i, m := range c.Pipelines {
+		m.Status.AddCounters(&all[i])
+	}
+	return all
+}
+
 // IsLeader reports whether this node is the leader.
 func (c *Collector) IsLeader() bool { return cluster.IsLeader(c.Peers.Status()) }
 
@@ -254,16 +263,7 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 		if db, ok := m.Source.(source.Warner); ok {
 			shown.Warnings, shown.Notes = db.Warnings()
 		}
-		if m.Topics != nil {
-			shown.Warnings = slices.Concat(shown.Warnings, m.Topics.Warnings(topics))
-		}
-		shown.Warnings = slices.Concat(shown.Warnings, c.nameWarnings(m))
-		if m.RefusedTopics != nil {
-			shown.Warnings = slices.Concat(shown.Warnings, m.RefusedTopics())
-		}
-		if s.AwaitsStandby {
-			shown.Warnings = append(slices.Clip(shown.Warnings), standbyWarning())
-		}
+		shown.Warnings = slices.Concat(shown.Warnings, c.pipelineWarnings(m, &s, topics))
 		if i == 0 && c.NameNotes != nil {
 			shown.Notes = slices.Concat(shown.Notes, c.NameNotes())
 		}
@@ -285,6 +285,21 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 	status.UncheckedConsumers = c.consumers.unchecked.Load()
 	status.Pipelines = append(status.Pipelines, removedPipelineStatuses(c.Pipelines.RemovedFromConfig(state.Pipelines))...)
 	return status
+}
+
+// pipelineWarnings returns the warnings of a pipeline, besides those of its source.
+func (c *Collector) pipelineWarnings(m supervisor.Pipeline, s *pipeline.Snapshot, topics []route.Topic) (found []kafkasync.Fault) {
+	if m.Topics != nil {
+		found = append(found, m.Topics.Warnings(topics)...)
+	}
+	found = append(found, c.nameWarnings(m)...)
+	if m.RefusedTopics != nil {
+		found = append(found, m.RefusedTopics()...)
+	}
+	if s.AwaitsStandby {
+		found = append(found, standbyWarning())
+	}
+	return found
 }
 
 func standbyWarning() kafkasync.Fault {

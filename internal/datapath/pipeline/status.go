@@ -61,9 +61,11 @@ type Snapshot struct {
 
 	Err error // why the last run ended or this run waits; may be nil
 
+	// These two are nil until Status.AddCounters: with many tables, copying them is slow.
 	Changes   map[TableOp]uint64 // published changes, since the process started
 	Published map[string]uint64  // published messages by topic, since the process started
-	Restarts  map[string]uint64  // by cause, since the process started
+
+	Restarts map[string]uint64 // by cause, since the process started
 	// Loss describes the part of the WAL or binlog that the server has lost. It is "" unless Err is
 	// due to a source.LostError.
 	Loss string
@@ -83,8 +85,7 @@ type Transaction struct {
 	position string // where the transaction is in the WAL or binlog
 }
 
-// MetricsSample holds the fields of a Snapshot that the charts sample every few seconds. It avoids
-// copying the per-table counters.
+// MetricsSample holds the fields of a Snapshot that the charts sample every few seconds.
 type MetricsSample struct {
 	Messages   uint64 // published, since the process started
 	LagBytes   int64
@@ -216,13 +217,19 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 		ReplicaLag:             s.lag.replicaLag(),
 		Err:                    err,
 		Loss:                   s.loss,
-		Changes:                maps.Clone(s.changes),
-		Published:              maps.Clone(s.published),
 		Restarts:               maps.Clone(s.restarts),
 		Transaction:            s.open,
 		PublishSeconds:         s.publish.Clone(),
 		CommitToPublishSeconds: s.age.Clone(),
 	}
+}
+
+// AddCounters completes a Snapshot with the counters of each table and topic.
+func (s *Status) AddCounters(to *Snapshot) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	to.Changes = maps.Clone(s.changes)
+	to.Published = maps.Clone(s.published)
 }
 
 // SampleMetrics returns the message count and the lag at the time now.

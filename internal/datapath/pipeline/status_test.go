@@ -199,6 +199,7 @@ func TestStatus_CountsPublishedChangesAndMessages(t *testing.T) {
 	s.SetState(Waiting, errors.New("away"))
 
 	got := s.Snapshot(now)
+	s.AddCounters(&got)
 	for key, want := range map[TableOp]uint64{
 		{"public.items", kafkasync.Created}: 2, {"public.lines", kafkasync.Created}: 1,
 		{"public.items", kafkasync.Deleted}: 1,

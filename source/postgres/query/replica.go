@@ -45,7 +45,8 @@ func (db *Database) openPinnedReader(ctx context.Context, settings *pgx.ConnConf
 	}
 
 	if err := c.pin(ctx); err != nil {
-		return nil, errors.Join(err, c.Close())
+		server.Close(ctx, c.conn)
+		return nil, err
 	}
 	return c, nil
 }
