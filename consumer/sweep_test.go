@@ -125,19 +125,35 @@ func TestStaleRowCleanup_DoesNotLoseUpdateIfReplicaLags(t *testing.T) {
 	}
 }
 
-// Sync must not loop for ever if the store has no versions and Stale always returns the same ids.
-func TestStaleRowCleanup_TerminatesIfStoreKeepsNoRowVersions(t *testing.T) {
+func TestStaleRowCleanup_FailsIfDestinationIgnoresWrite(t *testing.T) {
 	v := newVersioned()
-	v.putInStore(1, 0, "old")
-	s := v.sync()
-
-	s.Stale = func(context.Context, int64) ([]int64, error) {
-		v.asked++
-		return []int64{1, 2}, nil
+	for id := range int64(10) {
+		v.putInStore(id, 20, "deleted")
 	}
-	if err := s.Handle(t.Context(), []kafkasync.Message{sweep(2, 100)}); err != nil || len(v.rows) != 0 ||
-		v.asked != 2 {
-		t.Errorf("got %v and the rows %v after %d calls of Stale, want an empty store after 2", err, v.rows, v.asked)
+
+	s := v.sync()
+	remove := s.Delete
+	s.Delete = func(ctx context.Context, missing []consumer.Ref[int64]) error {
+		return remove(ctx, slices.DeleteFunc(missing, func(r consumer.Ref[int64]) bool { return r.ID == 3 }))
+	}
+
+	err := s.Handle(t.Context(), []kafkasync.Message{sweep(50, 100)})
+	if err == nil || !strings.Contains(err.Error(), "still returns 1 of the rows") || len(v.rows) != 1 {
+		t.Errorf("got %v and the rows %v, want a failure, and only row 3 left", err, v.rows)
+	}
+}
+
+func TestStaleRowCleanup_PassesIfTableIsGone(t *testing.T) {
+	v := newVersioned()
+	v.putInStore(1, 20, "awaits the truncate")
+
+	s := v.sync()
+	s.Load = func(context.Context, []int64) (map[int64]string, error) {
+		return nil, consumer.TableGone(errors.New("no such table"))
+	}
+
+	if err := s.Handle(t.Context(), []kafkasync.Message{sweep(50, 100)}); err != nil || len(v.rows) != 1 {
+		t.Errorf("got %v and the rows %v, want no error and the row kept", err, v.rows)
 	}
 }
 

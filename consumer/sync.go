@@ -44,7 +44,8 @@ type Sync[K comparable, Row any] struct {
 	// Stale returns the ids of stored rows whose version is lower than the argument, a few thousand
 	// at a time. At the end of a backfill, Sync reloads these rows and upserts or deletes them,
 	// which removes rows that were deleted without a message. Sync repeats this until Stale returns
-	// no new id, so Stale's result must reflect earlier Upsert and Delete calls.
+	// no new id. Its result must reflect earlier Upsert and Delete calls: a row that is still stale
+	// after its write fails the backfill's last message.
 	Stale func(ctx context.Context, version int64) ([]K, error)
 	// KeepStale declines the removal of those rows, as for a store whose rows expire. Either Stale
 	// or KeepStale must be set.
@@ -167,12 +168,19 @@ func isNilOrPerMessageFailure(err error) bool { return err == nil || failedMessa
 // syncRows loads rows from the primary, and upserts or deletes them in the store. It passes them if
 // their table is gone.
 func (s Sync[K, Row]) syncRows(ctx context.Context, rows *changedRows[K]) error {
-	err := s.loadAndWrite(ctx, rows)
-	if failedMessages(err) == nil && isTableGone(err) {
-		warnOnce(ctx, s.Table, "passing the messages of a table that does not exist", "err", err)
-		return nil
+	if err := s.loadAndWrite(ctx, rows); !s.passesGoneTable(ctx, err) {
+		return err
 	}
-	return err
+	return nil
+}
+
+// passesGoneTable reports whether err says that the table is gone, and warns if so.
+func (s Sync[K, Row]) passesGoneTable(ctx context.Context, err error) bool {
+	isGone := failedMessages(err) == nil && isTableGone(err)
+	if isGone {
+		warnOnce(ctx, s.Table, "passing the messages of a table that does not exist", "err", err)
+	}
+	return isGone
 }
 
 func (s Sync[K, Row]) loadAndWrite(ctx context.Context, rows *changedRows[K]) error {

@@ -65,6 +65,9 @@ func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasy
 		}
 
 		fresh := slicesx.WithoutFunc(stale, func(id K) bool { return before[id] })
+		if failed == nil && len(fresh) < len(stale) {
+			failed = Failed(m, stillStaleError(len(stale)-len(fresh)))
+		}
 		if len(fresh) == 0 {
 			return failed
 		}
@@ -85,11 +88,20 @@ func (s Sync[K, Row]) reloadRowsOlderThanBackfill(ctx context.Context, m kafkasy
 			for _, id := range some {
 				rows.add(id, &m)
 			}
-			err := s.syncRows(ctx, rows)
+
+			err := s.loadAndWrite(ctx, rows)
+			if s.passesGoneTable(ctx, err) {
+				return failed
+			}
 			failed = errors.Join(failed, err)
 			if !isNilOrPerMessageFailure(err) {
 				return failed
 			}
 		}
 	}
+}
+
+func stillStaleError(rows int) error {
+	return fmt.Errorf("after a backfill, Sync.Stale still returns %d of the rows that were just upserted or deleted: "+
+		"the destination ignores those writes or does not store their versions, or Stale does not see them", rows)
 }

@@ -31,7 +31,9 @@ func (m *mirror) sync() consumer.Sync[int, int] {
 		Load:    m.load,
 		Upsert:  m.upsert,
 		Delete:  func(context.Context, []consumer.Ref[int]) error { return nil },
-		Stale:   func(context.Context, int64) ([]int, error) { return m.stale, nil },
+		Stale: func(context.Context, int64) ([]int, error) {
+			return slices.DeleteFunc(slices.Clone(m.stale), func(id int) bool { return m.stored[id] }), nil
+		},
 	}
 }
 

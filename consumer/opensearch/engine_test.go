@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
@@ -261,6 +262,27 @@ func TestIndex_ReadsBackCompositeIDs(t *testing.T) {
 	for want, ids := range map[bool][]key{true: {stored}, false: {stored, absent}} {
 		if got, err := f.HasAll(t.Context(), ids); err != nil || got != want {
 			t.Errorf("%v: got %t (%v), want %t", ids, got, err, want)
+		}
+	}
+}
+
+func TestIndex_FailsWritesThatForeignVersionsKeepOut(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, "")
+	now := time.Now()
+	version := 2 * now.UnixMicro()
+
+	f.put(version+2*time.Hour.Microseconds(), "by a clock that is ahead", 1)
+	f.put(version, "outdated", 1)
+
+	f.send(http.MethodPut, fmt.Sprint("/INDEX/_doc/2?version_type=external&version=", now.UnixNano()), `{"name":"old"}`)
+	for call, err := range map[string]error{
+		"Upsert":   f.Upsert(t.Context(), []consumer.Item[int, product]{{ID: 2, Version: version}}),
+		"Delete":   f.Delete(t.Context(), []consumer.Ref[int]{{ID: 2, Version: version}}),
+		"Truncate": f.Truncate(t.Context(), version),
+	} {
+		if !strings.Contains(fmt.Sprint(err), "give the consumer a new index") {
+			t.Errorf("%s: got %v, want an error with its fix", call, err)
 		}
 	}
 }

@@ -88,12 +88,14 @@ func TestSync_DeadLettersOnlyRejectedDocuments(t *testing.T) {
 	}{
 		"written":         {`"status":201`, 1, 0},
 		"a newer version": {`"status":409,"error":{"type":"version_conflict_engine_exception"}`, 1, 0},
-		"rejected":        {`"status":400,"error":{"type":"mapper_parsing_exception"}`, 1, 1},
-		"a busy model":    {`"status":400,"error":{"type":"status_exception"}`, 0, 0},
-		"no model":        {`"status":409,"error":{"type":"status_exception"}`, 0, 0},
-		"closed":          {`"status":400,"error":{"type":"index_closed_exception"}`, 0, 0},
-		"overloaded":      {`"status":429,"error":{"type":"rejected_execution_exception"}`, 0, 0},
-		"no shard":        {`"status":503,"error":{"type":"unavailable_shards_exception"}`, 0, 0},
+		"foreign": {`"status":409,"error":{"type":"version_conflict_engine_exception",` +
+			`"reason":"[7]: version conflict, current version [1799539200000000000] is higher than the one provided [2]"}`, 1, 1},
+		"rejected":     {`"status":400,"error":{"type":"mapper_parsing_exception"}`, 1, 1},
+		"a busy model": {`"status":400,"error":{"type":"status_exception"}`, 0, 0},
+		"no model":     {`"status":409,"error":{"type":"status_exception"}`, 0, 0},
+		"closed":       {`"status":400,"error":{"type":"index_closed_exception"}`, 0, 0},
+		"overloaded":   {`"status":429,"error":{"type":"rejected_execution_exception"}`, 0, 0},
+		"no shard":     {`"status":503,"error":{"type":"unavailable_shards_exception"}`, 0, 0},
 	} {
 		ix := newScripted(t, func(request string) (int, string) {
 			if strings.Contains(request, `{"delete":`) {
@@ -114,7 +116,7 @@ func TestSync_DeadLettersOnlyRejectedDocuments(t *testing.T) {
 			}
 
 			k.Pass(20 * time.Second)
-			if got, want := len(k.DeadLetters()) > 0, name == "rejected" || name == "a busy model"; got != want {
+			if got, want := len(k.DeadLetters()) > 0, tt.letters > 0 || name == "a busy model"; got != want {
 				t.Errorf("%s: got a dead letter after the retries: %t, want %t", name, got, want)
 			}
 		})

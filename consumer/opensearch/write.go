@@ -225,6 +225,9 @@ func (ix *Index[K, Row]) bulkError(writes []write, reply []byte) error {
 		switch w := &writes[i]; {
 		case item.IsRejectedByModel() && w.message != nil: // the model may only be overloaded
 			rejections = append(rejections, consumer.Failed(*w.message, err))
+		case item.HasForeignVersion():
+			rejections = append(rejections, w.reject(fmt.Errorf("%s: %s; to fix: stop that program, "+
+				"give the consumer a new index, and rebuild the consumer", doing, engine.ForeignVersionReason)))
 		case item.IsRejected():
 			rejections = append(rejections, w.reject(err))
 		default:

@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"regexp"
 	"strconv"
+	"time"
 )
 
 // maxIDBytes is the engine's limit on the length of a document ID.
@@ -71,11 +73,35 @@ func BulkItems(reply []byte) ([]BulkItem, error) {
 	return items, nil
 }
 
+const versionConflict = "version_conflict_engine_exception"
+
 // IsDone reports whether the action was applied, or the index has a newer version. Status 409 alone
 // does not prove that: Elasticsearch also returns 409 while an inference model is not deployed.
 func (i *BulkItem) IsDone() bool {
-	return i.Error.Type == "" || i.Error.Type == "version_conflict_engine_exception"
+	return i.Error.Type == "" || i.Error.Type == versionConflict && !i.HasForeignVersion()
 }
+
+// conflictingVersions matches the end of a conflict's reason, whose start quotes the document's ID.
+var conflictingVersions = regexp.MustCompile(`current version \[(\d+)\] is higher than the one provided \[(\d+)\]$`)
+
+// HasForeignVersion reports whether another program has given the document a version that no write
+// of ours will reach, such as a time in nanoseconds. Our versions are about twice a time in
+// microseconds, and a year allows for any wrong clock.
+func (i *BulkItem) HasForeignVersion() bool {
+	match := conflictingVersions.FindStringSubmatch(i.Error.Reason)
+	if i.Error.Type != versionConflict || match == nil {
+		return false
+	}
+
+	current, _ := strconv.ParseInt(match[1], 10, 64) // the engine's versions fit
+	provided, _ := strconv.ParseInt(match[2], 10, 64)
+
+	const year = 365 * 24 * time.Hour
+	return current/2 > max(provided/2, time.Now().UnixMicro())+year.Microseconds()
+}
+
+// ForeignVersionReason explains an item for which HasForeignVersion is true.
+const ForeignVersionReason = "the search engine ignores the write, because another program has given the document a far higher version"
 
 // IsRejected reports whether the document itself is the reason for the error, so that a retry would
 // fail again. But see IsRejectedByModel.

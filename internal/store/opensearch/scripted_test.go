@@ -64,6 +64,11 @@ func TestBulk_ClassifiesItemErrors(t *testing.T) {
 		"a newer version": {
 			item: `"index":{"_id":"7","status":409,"error":{"type":"version_conflict_engine_exception"}}`,
 		},
+		"another program's version": {
+			item: `"index":{"_id":"7","status":409,"error":{"type":"version_conflict_engine_exception",` +
+				`"reason":"[7]: version conflict, current version [20270110001425000] is higher than the one provided [3599078400000000]"}}`,
+			rejected: engine.ForeignVersionReason + "; stop that program, and rebuild the store",
+		},
 		"a model that is not deployed": {
 			item: `"index":{"_id":"7","status":409,"error":{"type":"status_exception","reason":"model is not deployed"}}`,
 			err:  "409 model is not deployed",

@@ -160,6 +160,8 @@ func (ix *Index) sendBulk(ctx context.Context, generation string, body []byte, r
 		switch {
 		case item.IsRejectedByModel():
 			rejections[item.ID] = modelError{errors.New(item.Error.Text())}
+		case item.HasForeignVersion(): // no ContentError, because a delete would be ignored too
+			rejections[item.ID] = errors.New(engine.ForeignVersionReason + "; stop that program, and rebuild the store")
 		case item.IsRejected():
 			rejections[item.ID] = target.ContentError{Err: errors.New(item.Error.Text())}
 		case item.Error.IsShardUnavailable():
