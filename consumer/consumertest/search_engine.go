@@ -93,6 +93,7 @@ func (e *SearchEngine) respond(method, path string, body []byte) (status int, _ 
 	}
 
 	name, endpoint, _ := strings.Cut(strings.TrimPrefix(path, "/"), "/")
+	endpoint, _, _ = strings.Cut(endpoint, "/")
 	if method == http.MethodPut && endpoint == "" && e.indexes[name] == nil {
 		e.create(name)
 	}

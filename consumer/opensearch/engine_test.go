@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -284,5 +285,26 @@ func TestIndex_FailsWritesThatForeignVersionsKeepOut(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), "give the consumer a new index") {
 			t.Errorf("%s: got %v, want an error with its fix", call, err)
 		}
+	}
+}
+
+func TestTruncate_DeletesEachDocumentOnceForAllPartitions(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, "")
+	f.put(10, "old", upTo(3000)...)
+
+	var partitions sync.WaitGroup
+	for range 12 {
+		partitions.Go(func() {
+			if err := f.Truncate(t.Context(), 20); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	partitions.Wait()
+
+	got := f.send(http.MethodGet, "/INDEX/_stats/indexing?filter_path=_all.primaries.indexing.delete_total", "")
+	if !strings.Contains(got, ":3000}") {
+		t.Errorf("got %s, want 3000 deletes", got)
 	}
 }

@@ -54,6 +54,7 @@ type Index[K comparable, Row any] struct {
 	cfg        Config
 	client     *engine.Client
 	preparedAt atomic.Pointer[time.Time]
+	truncating chan struct{} // a lock
 
 	rejectionsInARow atomic.Int64 // since the last Upsert that has succeeded as a whole
 }
@@ -73,7 +74,7 @@ func New[K comparable, Row any](cfg Config) (*Index[K, Row], error) {
 	if cfg.Transport != nil {
 		client.HTTP.Transport = cfg.Transport
 	}
-	return &Index[K, Row]{cfg: cfg, client: client}, nil
+	return &Index[K, Row]{cfg: cfg, client: client, truncating: make(chan struct{}, 1)}, nil
 }
 
 func (c Config) validate() error {

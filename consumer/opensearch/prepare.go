@@ -14,10 +14,6 @@ import (
 // prepareInterval is how often the index is examined again, because an alias can move to another.
 const prepareInterval = time.Minute
 
-// gcDeletes is how long the engine keeps a deleted document's version, which stops an older write
-// from resurrecting the document. The default is only a minute.
-const gcDeletes = "index.gc_deletes"
-
 // description holds the fields that prepare needs from the response to GET /index.
 type description struct {
 	Settings map[string]json.RawMessage `json:"settings"`
@@ -81,9 +77,8 @@ func (ix *Index[K, Row]) create(ctx context.Context) (description, error) {
 
 // enableVersions keeps a gc_deletes that the user has set.
 func (ix *Index[K, Row]) enableVersions(ctx context.Context, index description) error {
-	if index.Settings[gcDeletes] == nil {
-		err := ix.client.Send(ctx, http.MethodPut, engine.Path(ix.cfg.Index, "/_settings"), map[string]string{gcDeletes: "1h"}, nil)
-		if err != nil && engine.StatusOf(err) != http.StatusBadRequest { // Elastic Serverless forbids the setting
+	if index.Settings[engine.GCDeletes] == nil {
+		if err := ix.client.RememberDeletes(ctx, ix.cfg.Index); err != nil {
 			return err
 		}
 	}

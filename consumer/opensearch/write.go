@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
 	"github.com/kafkasync/kafkasync/internal/lib/engine"
 	"github.com/kafkasync/kafkasync/internal/lib/rowid"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 )
 
 // maxRequestBytes is the size at which a bulk request is split. Small instances of Amazon
@@ -137,6 +138,13 @@ func (ix *Index[K, Row]) Delete(ctx context.Context, missing []consumer.Ref[K]) 
 // Truncate is for consumer.Sync. It deletes the documents whose version is lower than the argument,
 // or missing. Unlike _delete_by_query, it records that version, which keeps older writes out.
 func (ix *Index[K, Row]) Truncate(ctx context.Context, version int64) error {
+	// Each partition has a copy of the message. In turns, only the first finds many documents.
+	release, err := wait.Acquire(ctx, ix.truncating, nil)
+	if err != nil {
+		return err
+	}
+	defer release()
+
 	if err := ix.prepare(ctx); err != nil {
 		return err
 	}
@@ -187,15 +195,14 @@ func (ix *Index[K, Row]) write(ctx context.Context, writes []write) error {
 	return errors.Join(ix.write(ctx, writes[:half]), ix.write(ctx, writes[half:]))
 }
 
-func (ix *Index[K, Row]) sendBulk(ctx context.Context, writes []write, size int) (reply json.RawMessage, err error) {
+func (ix *Index[K, Row]) sendBulk(ctx context.Context, writes []write, size int) (json.RawMessage, error) {
 	body := make([]byte, 0, size)
 	for _, w := range writes {
 		body = append(body, w.lines...)
 	}
 
-	const path = "/_bulk?timeout=30s&filter_path=errors,items.*._id,items.*.status,items.*.error"
-	err = ix.client.Send(ctx, http.MethodPost, engine.Path(ix.cfg.Index, path), body, &reply)
-	return reply, err
+	const query = "?timeout=30s&filter_path=errors,items.*._id,items.*.status,items.*.error"
+	return ix.client.Bulk(ctx, ix.cfg.Index, query, body)
 }
 
 // bulkError fails the messages of rejected documents. Any other error fails the whole batch, so

@@ -42,6 +42,7 @@ type Client struct {
 	Explain func(error) error
 
 	anyShard atomic.Bool // the engine rejects preference=_primary
+	deletes  deleteCounts
 }
 
 // NewHTTPClient returns the HTTP client for an engine. trusted may be nil.

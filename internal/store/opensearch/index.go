@@ -120,7 +120,7 @@ func (ix *Index) Create(ctx context.Context, generation string, owner target.Own
 	indexMeta[aliasesKey] = plan
 	body["aliases"] = aliases{ix.writeAliasName(generation): {}}
 
-	switch err := ix.createIndex(ctx, generation, body); {
+	switch err := ix.client.Send(ctx, http.MethodPut, engine.Path(ix.indexName(generation), ""), body, nil); {
 	case err == nil, engine.HasType(err, engine.IndexExists):
 	case engine.StatusOf(err) == http.StatusBadRequest:
 		return ix.indexCreationError(err)
@@ -142,29 +142,21 @@ func (ix *Index) Create(ctx context.Context, generation string, owner target.Own
 		return ix.noSequenceNumbersError()
 	}
 
+	if err := ix.rememberDeletes(ctx, index); err != nil {
+		return err
+	}
 	if err := ix.postponeTemplateAliases(ctx, index); err != nil {
 		return err
 	}
 	return ix.recordShards(ctx, generation)
 }
 
-// createIndex creates the index, and raises its gc_deletes setting from a minute to an hour.
-// gc_deletes is how long the engine keeps a deleted document's version, which stops an older write
-// from resurrecting the document. The setting is not raised if the user has set it, or if the
-// engine forbids it, as Elastic Serverless does.
-func (ix *Index) createIndex(ctx context.Context, generation string, body map[string]any) error {
-	const gcDeletes = "index.gc_deletes"
-	path := engine.Path(ix.indexName(generation), "")
-	if !strings.Contains(string(ix.settings), "gc_deletes") {
-		ensureChildObject(body, "settings")[gcDeletes] = "1h"
-		err := ix.client.Send(ctx, http.MethodPut, path, body, nil)
-		if engine.StatusOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), gcDeletes) {
-			return err
-		}
-		delete(ensureChildObject(body, "settings"), gcDeletes)
+// rememberDeletes keeps a gc_deletes that the user has set.
+func (ix *Index) rememberDeletes(ctx context.Context, index *indexInfo) error {
+	if index.Settings.Index.GCDeletes != "" {
+		return nil
 	}
-
-	return ix.client.Send(ctx, http.MethodPut, path, body, nil)
+	return ix.client.RememberDeletes(ctx, index.name)
 }
 
 func (ix *Index) indexCreationError(err error) error {
@@ -206,6 +198,7 @@ type indexInfo struct {
 	Settings struct {
 		Index struct {
 			UUID                   string `json:"uuid"`
+			GCDeletes              string `json:"gc_deletes"`
 			DisableSequenceNumbers string `json:"disable_sequence_numbers"`
 		} `json:"index"`
 	} `json:"settings"`
@@ -291,6 +284,12 @@ func (ix *Index) CheckAndRaiseDataLossCounter(ctx context.Context, generation st
 	if err != nil || ours.Mark >= next {
 		return err
 	}
+
+	// A process may have died while it had removed the setting.
+	if err := ix.rememberDeletes(ctx, index); err != nil {
+		return err
+	}
+
 	index.Mappings.Meta[shardsKey], _ = json.Marshal(shards) // never fails for strings
 	return ix.putMeta(ctx, index, "kafkasync", meta{next})
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
@@ -64,4 +65,22 @@ func TestList_ResumesInAnotherProcessAndListsEachDocumentOnce(t *testing.T) {
 	if distinct := slices.Compact(slices.Sorted(slices.Values(all))); len(all) != 3001 || len(distinct) != 3001 {
 		t.Errorf("got %d IDs, of which %d are distinct, want each of 3001 once", len(all), len(distinct))
 	}
+}
+
+func TestDataLossCounter_RestoresMemoryOfDeletes(t *testing.T) {
+	tier.Set(t, tier.Stores)
+	e := open(t, "")
+	requireHour := func(when string) {
+		t.Helper()
+		if got := e.rawRequest(t, "GET", "ALIAS-1/_settings", ""); !strings.Contains(got, `"gc_deletes":"1h"`) {
+			t.Errorf("%s: got %s, want gc_deletes raised", when, got)
+		}
+	}
+
+	e.createGeneration(t, "1")
+	requireHour("in a new index")
+
+	e.rawRequest(t, "PUT", "ALIAS-1/_settings", `{"index.gc_deletes": null}`)
+	must(t, e.CheckAndRaiseDataLossCounter(t.Context(), "1", 0, 1))
+	requireHour("after a process has died while freeing memory")
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -119,12 +118,12 @@ const hashBase = 36
 
 // sendBulk sends one request, and adds the documents that the engine rejects to rejections.
 func (ix *Index) sendBulk(ctx context.Context, generation string, body []byte, rejections map[string]error) error {
-	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.result,items.*.error,items.*._index"
+	const query = "?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.result,items.*.error,items.*._index"
 	alias := ix.writeAliasName(generation)
 	index := ix.indexName(generation)
 
-	var answer json.RawMessage
-	if err := ix.client.Send(ctx, http.MethodPost, engine.Path(alias, bulk+"&timeout="+ix.outage.bulkTimeout()), body, &answer); err != nil {
+	answer, err := ix.client.Bulk(ctx, alias, query+"&timeout="+ix.outage.bulkTimeout(), body)
+	if err != nil {
 		return err
 	}
 
