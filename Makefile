@@ -273,9 +273,9 @@ SKIP_ON_ELASTICSEARCH := 'TestSettings_ExampleInManualWorks|TestWrite_AcceptsDoc
 # The parts of make versions. Each can run alone.
 SOURCE_VERSIONS := $(addprefix versions-postgres-,14 15 16 17 18 19) versions-mysql-8.0 versions-mysql-8.4 versions-mariadb-11.8
 RANDOM_VERSIONS := $(addprefix versions-random-,postgres-14 postgres-19 mysql-8.0 mysql-8.4 mariadb-11.8)
-TARGET_VERSIONS := $(addprefix versions-elasticsearch-,7.17 8.15 9.1)
+TARGET_VERSIONS := $(addprefix versions-elasticsearch-,7.17 8.15 9.1 9.2)
 
-versions: ## Postgres 14 to 19, MySQL 8.0 and 8.4, MariaDB 11.8, Elasticsearch 7.17 to 9.1; versions-postgres-19 is one part
+versions: ## Postgres 14 to 19, MySQL 8.0 and 8.4, MariaDB 11.8, Elasticsearch 7.17 to 9.2; versions-postgres-19 is one part
 	@$(MAKE) --keep-going $(SOURCE_VERSIONS) versions-start-postgres-19 $(RANDOM_VERSIONS) $(TARGET_VERSIONS)
 
 VERSIONS_TEST = TEST_TIERS=$(EVERYDAY_TIERS),soak go test -count=1 -timeout 20m

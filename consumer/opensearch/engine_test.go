@@ -308,3 +308,35 @@ func TestTruncate_DeletesEachDocumentOnceForAllPartitions(t *testing.T) {
 		t.Errorf("got %s, want 3000 deletes", got)
 	}
 }
+
+func TestEqual_AcceptsVectorsAsEngineReturnsThem(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, "")
+
+	// Where the engine lacks that type, the first write creates the index.
+	const mapping = `{"mappings":{"properties":{"stock":{"type":"dense_vector","dims":3}}}}`
+	err := f.client.Send(t.Context(), http.MethodPut, "/"+f.name, []byte(mapping), nil)
+	if !strings.Contains(fmt.Sprint(err), "No handler for type") {
+		must(t, err)
+	}
+
+	rows := map[int]product{1: {Stock: []float64{1.0 / 3, 0.7, -2e-5}}, 2: {Name: "without a vector"}}
+	for id, row := range rows {
+		must(t, f.Upsert(t.Context(), []consumer.Item[int, product]{{ID: id, Row: row, Version: 2}}))
+	}
+
+	scanned := map[int]json.RawMessage{}
+	must(t, f.Scan(t.Context(), func(page map[int]json.RawMessage) error {
+		maps.Copy(scanned, page)
+		return nil
+	}))
+	read, err := f.Read(t.Context(), []int{1, 2})
+	must(t, err)
+
+	for _, docs := range []map[int]json.RawMessage{scanned, read} {
+		other := product{Stock: []float64{1.0 / 3, 0.6, -2e-5}}
+		if !f.Equal(rows[1], docs[1]) || !f.Equal(rows[2], docs[2]) || f.Equal(other, docs[1]) {
+			t.Errorf("got %s and %s, want each equal to its own row alone", docs[1], docs[2])
+		}
+	}
+}

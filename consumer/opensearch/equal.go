@@ -2,15 +2,16 @@ package opensearch
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
-	"maps"
+	"math"
 	"math/big"
 	"slices"
 )
 
 // Equal is for consumer.Verify. It reports whether a document has exactly the fields of a row,
 // besides its version. The order of the fields and the spelling of numbers do not matter, because
-// the engine may reformat _source.
+// the engine may reformat _source. It may also round the numbers of a vector.
 func (ix *Index[K, Row]) Equal(row Row, source json.RawMessage) bool {
 	text, err := encodeRow(&row)
 	if err != nil {
@@ -26,7 +27,10 @@ func (ix *Index[K, Row]) Equal(row Row, source json.RawMessage) bool {
 
 	stored := decodeObject(source)
 	delete(stored, versionField)
-	return stored != nil && equalValues(decodeObject(text), stored)
+	delete(stored, "_inference_fields") // the engine's own vectors
+
+	mapping := cmp.Or(ix.mapping.Load(), new(field))
+	return stored != nil && mapping.equalValues(decodeObject(text), stored)
 }
 
 // decodeObject returns nil unless text is a JSON object.
@@ -39,19 +43,40 @@ func decodeObject(text []byte) (object map[string]any) {
 	return object
 }
 
-func equalValues(a, b any) bool {
+func (f field) equalValues(a, b any) bool {
 	switch a := a.(type) {
 	case map[string]any:
 		b, ok := b.(map[string]any)
-		return ok && maps.EqualFunc(a, b, equalValues)
+		return ok && f.equalObjects(a, b)
 	case []any:
 		b, ok := b.([]any)
-		return ok && slices.EqualFunc(a, b, equalValues)
+		return ok && slices.EqualFunc(a, b, f.equalValues)
 	case json.Number:
 		b, ok := b.(json.Number)
-		return ok && (a == b || equalNumbers(a, b))
+		return ok && (a == b || f.isVector() && equalWhenRounded(a, b) || equalNumbers(a, b))
 	}
 	return a == b
+}
+
+func (f field) equalObjects(a, b map[string]any) bool {
+	for name, value := range a {
+		inner := f.Properties[name]
+		if f.isVector() { // a sparse one
+			inner = f
+		}
+
+		if other, has := b[name]; !has || !inner.equalValues(value, other) {
+			return false
+		}
+	}
+	return len(a) == len(b)
+}
+
+// equalWhenRounded allows for the coarsest numbers of a vector, which have 8 significant bits.
+func equalWhenRounded(a, b json.Number) bool {
+	x, errX := a.Float64()
+	y, errY := b.Float64()
+	return errX == nil && errY == nil && math.Abs(x-y) <= math.Abs(x)/(1<<7)
 }
 
 func equalNumbers(a, b json.Number) bool {

@@ -54,7 +54,8 @@ type Index[K comparable, Row any] struct {
 	cfg        Config
 	client     *engine.Client
 	preparedAt atomic.Pointer[time.Time]
-	truncating chan struct{} // a lock
+	truncating chan struct{}         // a lock
+	mapping    atomic.Pointer[field] // as of the last Scan or Read
 
 	rejectionsInARow atomic.Int64 // since the last Upsert that has succeeded as a whole
 }

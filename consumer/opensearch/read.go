@@ -22,14 +22,21 @@ type listed[K comparable] struct {
 	source     json.RawMessage
 }
 
-// list yields the pages of a listing, which may be empty.
-func (ix *Index[K, Row]) list(ctx context.Context, l engine.Listing) iter.Seq2[[]listed[K], error] {
+// list yields the pages of a listing, which may be empty. Only one with sources needs the mapping.
+func (ix *Index[K, Row]) list(ctx context.Context, l engine.Listing, mapping field) iter.Seq2[[]listed[K], error] {
 	l.Index = ix.cfg.Index
 	l.VersionField = versionField
 
 	return func(yield func([]listed[K], error) bool) {
 		for cursor := ""; ; {
-			page, next, err := ix.listPage(ctx, l, cursor)
+			var page []listed[K]
+			var next string
+			err := withVectors(mapping, func(parameter string) (err error) {
+				l.Parameter = parameter
+				page, next, err = ix.listPage(ctx, l, cursor)
+				return err
+			})
+
 			if !yield(page, err) || next == "" {
 				return
 			}
@@ -65,7 +72,7 @@ func (ix *Index[K, Row]) Stale(ctx context.Context, version int64) (ids []K, _ e
 		return nil, err
 	}
 
-	for page, err := range ix.list(ctx, engine.Listing{Below: version}) {
+	for page, err := range ix.list(ctx, engine.Listing{Below: version}, field{}) {
 		if err != nil {
 			return nil, err
 		}
@@ -102,7 +109,12 @@ func (ix *Index[K, Row]) Scan(ctx context.Context, visit func(map[K]json.RawMess
 }
 
 func (ix *Index[K, Row]) listSources(ctx context.Context, pages chan<- map[K]json.RawMessage) error {
-	for page, err := range ix.list(ctx, engine.Listing{Below: math.MaxInt64, WithSource: true}) {
+	mapping, err := ix.readMapping(ctx)
+	if err != nil {
+		return err
+	}
+
+	for page, err := range ix.list(ctx, engine.Listing{Below: math.MaxInt64, WithSource: true}, mapping) {
 		if err != nil {
 			return err
 		}
@@ -126,7 +138,16 @@ func (ix *Index[K, Row]) listSources(ctx context.Context, pages chan<- map[K]jso
 
 // Read is for consumer.Verify. It returns the sources of the documents that exist.
 func (ix *Index[K, Row]) Read(ctx context.Context, ids []K) (map[K]json.RawMessage, error) {
-	docs, err := ix.client.MultiGet(ctx, ix.cfg.Index, documentIDs(ids), "")
+	mapping, err := ix.readMapping(ctx)
+	if err != nil {
+		return nil, err
+	}
+
+	var docs []engine.Document
+	err = withVectors(mapping, func(parameter string) (err error) {
+		docs, err = ix.client.MultiGet(ctx, ix.cfg.Index, documentIDs(ids), "?"+parameter)
+		return err
+	})
 	if err != nil {
 		return nil, err
 	}

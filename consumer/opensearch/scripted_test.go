@@ -260,3 +260,37 @@ func TestEqual_IgnoresOnlyVersionOrderAndSpelling(t *testing.T) {
 		}
 	}
 }
+
+func TestRead_AsksForVectorsOnlyWhereEngineKnowsHow(t *testing.T) {
+	type embedded struct {
+		Price  float64   `json:"price"`
+		Vector []float64 `json:"vector"`
+	}
+
+	for _, knowsParameter := range []bool{true, false} {
+		server := script(func(request string) (int, string) {
+			switch isAsked := strings.Contains(request, "_source_exclude_vectors=false"); {
+			case strings.Contains(request, "_mapping"):
+				return http.StatusOK, `{"p":{"mappings":{"properties":{"vector":{"type":"dense_vector"}}}}}`
+			case isAsked && !knowsParameter:
+				return http.StatusBadRequest, `{"error":{"type":"illegal_argument_exception"}}`
+			case !isAsked && knowsParameter:
+				return http.StatusOK, `{"docs":[{"_id":"7","found":true,"_source":{"price":100}}]}`
+			}
+			return http.StatusOK, `{"docs":[{"_id":"7","found":true,"_source":{"price":100,"vector":[0.33333334]}}]}`
+		})
+
+		ix, err := New[int, embedded](Config{URL: "http://search.example", Index: "p", Transport: server})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		docs, err := ix.Read(t.Context(), []int{7})
+		if err != nil || !ix.Equal(embedded{100, []float64{1.0 / 3}}, docs[7]) {
+			t.Errorf("got %s (%v), want it equal to its row", docs[7], err)
+		}
+		if ix.Equal(embedded{100, []float64{0.34}}, docs[7]) || ix.Equal(embedded{100.01, []float64{1.0 / 3}}, docs[7]) {
+			t.Errorf("got %s equal to another vector or price, want it different", docs[7])
+		}
+	}
+}

@@ -149,7 +149,7 @@ func (ix *Index[K, Row]) Truncate(ctx context.Context, version int64) error {
 		return err
 	}
 
-	for page, err := range ix.list(ctx, engine.Listing{Below: version}) {
+	for page, err := range ix.list(ctx, engine.Listing{Below: version}, field{}) {
 		if err != nil {
 			return err
 		}

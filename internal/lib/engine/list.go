@@ -16,6 +16,7 @@ type Listing struct {
 	VersionField string
 	Below        int64
 	WithSource   bool
+	Parameter    string // a further query parameter of each search; may be ""
 }
 
 // listCursor is a listing's position among the sequence numbers of an index. Each document has the
@@ -105,6 +106,9 @@ func (c *Client) searchBySeqNo(ctx context.Context, l Listing, s seqNoSearch) ([
 	path := "/_search?allow_partial_search_results=false"
 	if !l.WithSource {
 		path += "&filter_path=timed_out,_shards,hits.hits._id,hits.hits.sort"
+	}
+	if l.Parameter != "" {
+		path += "&" + l.Parameter
 	}
 
 	var result SearchResult

@@ -2,8 +2,8 @@ package storetest
 
 import (
 	"encoding/json"
+	"math"
 	"slices"
-	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/store/target"
@@ -168,10 +168,17 @@ func (gen generation) requireChunks(t *testing.T, docs []target.Document) {
 
 		want = slices.DeleteFunc(want, func(c target.Chunk) bool { return c.Values == nil })
 		if !slices.EqualFunc(vectors[d.ID], want, func(v target.Vector, c target.Chunk) bool {
-			return v.Source == c.Source &&
-				strings.ReplaceAll(string(v.Values), ".0", "") == strings.ReplaceAll(string(c.Values), ".0", "")
+			return v.Source == c.Source && isSameVector(v.Values, c.Values)
 		}) {
 			t.Errorf("document %s: got the vectors %v, want those of %v", d.ID, vectors[d.ID], want)
 		}
 	}
+}
+
+// isSameVector allows for the last bits of a float32. Elasticsearch 9.2 stores a vector normalized,
+// and multiplies it by its length again.
+func isSameVector(a, b []byte) bool {
+	var x, y []float64
+	return json.Unmarshal(a, &x) == nil && json.Unmarshal(b, &y) == nil &&
+		slices.EqualFunc(x, y, func(x, y float64) bool { return math.Abs(x-y) <= 1e-6*math.Abs(y) })
 }

@@ -174,7 +174,7 @@ func Kafka(t testing.TB) *devstack.Kafka {
 }
 
 // elasticsearchVariable is the environment variable that replaces OpenSearch with a version of
-// Elasticsearch: "7.17", "8.15" or "9.1".
+// Elasticsearch: "7.17", "8.15", "9.1" or "9.2".
 const elasticsearchVariable = "DEVTEST_ELASTICSEARCH"
 
 // OpenSearch returns the shared OpenSearch server, or Elasticsearch if DEVTEST_ELASTICSEARCH names
