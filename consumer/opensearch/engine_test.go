@@ -340,3 +340,19 @@ func TestEqual_AcceptsVectorsAsEngineReturnsThem(t *testing.T) {
 		}
 	}
 }
+
+func TestIndex_FollowsSmallResultWindow(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, `{"settings":{"number_of_shards":3}}`)
+	f.put(10, "old", upTo(300)...)
+	f.send(http.MethodPut, "/INDEX/_settings", `{"index.max_result_window":50}`)
+	f.send(http.MethodPost, "/INDEX/_refresh", "")
+
+	if got, err := f.HasAll(t.Context(), upTo(300)); err != nil || !got {
+		t.Errorf("got %t (%v), want all documents found", got, err)
+	}
+
+	f.put(30, "new", 7)
+	must(t, f.Truncate(t.Context(), 20))
+	f.requireNames(map[int]string{7: "new"})
+}

@@ -41,7 +41,8 @@ type Client struct {
 	// Explain words the error of a request for the client's user. It may be nil.
 	Explain func(error) error
 
-	anyShard atomic.Bool // the engine rejects preference=_primary
+	anyShard atomic.Bool  // the engine rejects preference=_primary
+	window   atomic.Int64 // see SearchPage; 0 until an index has refused a size
 	deletes  deleteCounts
 }
 

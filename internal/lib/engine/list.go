@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// ListPageSize is the most documents that List returns at once.
+// ListPageSize is the most documents that List returns at once. An index may allow fewer.
 const ListPageSize = 1000
 
 // Listing selects the documents of an index whose version is missing or lower than Below.
@@ -46,12 +46,12 @@ func (c *Client) List(ctx context.Context, l Listing, cursor string) (hits []Hit
 	}
 
 	to := min(at.from+at.width-1, at.last)
-	hits, err = c.searchBySeqNo(ctx, l, seqNoSearch{from: at.from, to: to, order: "asc", size: ListPageSize})
+	hits, size, err := c.searchBySeqNo(ctx, l, seqNoSearch{from: at.from, to: to, order: "asc", size: ListPageSize})
 	if err != nil {
 		return nil, "", err
 	}
 
-	if len(hits) < ListPageSize {
+	if len(hits) < size {
 		at.from = to + 1
 		at.width = min(2*at.width, at.last+1)
 	} else {
@@ -60,7 +60,9 @@ func (c *Client) List(ctx context.Context, l Listing, cursor string) (hits []Hit
 		end := hits[len(hits)-1].Sort[0]
 		hits = slices.DeleteFunc(hits, func(h Hit) bool { return h.Sort[0] == end })
 		if len(hits) == 0 {
-			return nil, "", fmt.Errorf("listing the documents of %s: the index has %d or more shards", l.Index, ListPageSize)
+			c.window.Store(0)
+			return nil, "", fmt.Errorf("listing the documents of %s: a page of %d documents must be larger than the number of shards; "+
+				"raise %s, or use fewer shards", l.Index, size, maxResultWindow)
 		}
 
 		at.width = 2 * (end - hits[0].Sort[0])
@@ -79,7 +81,8 @@ func (c *Client) beginListing(ctx context.Context, l Listing) (listCursor, error
 		return listCursor{}, err
 	}
 
-	newest, err := c.searchBySeqNo(ctx, l, seqNoSearch{to: math.MaxInt64, order: "desc", size: 1})
+	c.window.Store(0) // the setting may have been raised
+	newest, _, err := c.searchBySeqNo(ctx, l, seqNoSearch{to: math.MaxInt64, order: "desc", size: 1})
 	if err != nil || len(newest) == 0 {
 		return listCursor{last: -1}, err
 	}
@@ -97,10 +100,12 @@ type seqNoSearch struct {
 
 // A bare range query on the version would not do. OpenSearch 3 ends it after 10,000 entries, among
 // which it counts overwritten documents.
-func (c *Client) searchBySeqNo(ctx context.Context, l Listing, s seqNoSearch) ([]Hit, error) {
+func (c *Client) searchBySeqNo(ctx context.Context, l Listing, s seqNoSearch) (_ []Hit, size int, err error) {
 	const query = `{"size":%d,"_source":%t,"track_total_hits":false,"sort":[{"_seq_no":%q}],"query":{"bool":{` +
 		`"filter":{"range":{"_seq_no":{"gte":%d,"lte":%d}}},"must_not":{"range":{%q:{"gte":%d}}}}}}`
-	body := fmt.Appendf(nil, query, s.size, l.WithSource, s.order, s.from, s.to, l.VersionField, l.Below)
+	body := func(size int) any {
+		return fmt.Appendf(nil, query, size, l.WithSource, s.order, s.from, s.to, l.VersionField, l.Below)
+	}
 
 	// With a filter_path, the engine would parse and write each source again.
 	path := "/_search?allow_partial_search_results=false"
@@ -112,6 +117,6 @@ func (c *Client) searchBySeqNo(ctx context.Context, l Listing, s seqNoSearch) ([
 	}
 
 	var result SearchResult
-	err := c.Search(ctx, l.Index, path, body, &result)
-	return result.Hits.Hits, err
+	size, err = c.SearchPage(ctx, l.Index, path, s.size, body, &result)
+	return result.Hits.Hits, size, err
 }

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -78,13 +79,49 @@ func (c *Client) Search(ctx context.Context, index, path string, body any, resul
 	return cmp.Or(err, result.requireComplete(index))
 }
 
-// CountOf returns how many of the documents exist, as of the last refresh.
-func (c *Client) CountOf(ctx context.Context, index string, ids []string) (int, error) {
-	query := map[string]any{"query": map[string]any{"ids": map[string]any{"values": slicesx.Filter(ids, IsValidID)}}}
+// maxResultWindow is the setting that limits the hits of a search, and on Elasticsearch also the
+// IDs in its query.
+const maxResultWindow = "index.max_result_window"
 
-	var result SearchResult
-	err := c.Search(ctx, index, "/_count?filter_path=count,_shards", query, &result)
-	return int(result.Count), err
+// SearchPage is Search with the largest size, up to want, that the index allows. It returns that
+// size.
+func (c *Client) SearchPage(
+	ctx context.Context, index, path string, want int, body func(size int) any, result *SearchResult,
+) (size int, _ error) {
+	size = min(want, cmp.Or(int(c.window.Load()), want))
+	refusal := c.Search(ctx, index, path, body(size), result)
+	if StatusOf(refusal) != http.StatusBadRequest {
+		return size, refusal
+	}
+
+	text, err := c.setting(ctx, index, maxResultWindow)
+	window, _ := strconv.Atoi(text) // 0 if it is not set
+	if err != nil || window == 0 || window >= size {
+		return size, errors.Join(refusal, err)
+	}
+
+	c.window.Store(int64(window))
+	return window, c.Search(ctx, index, path, body(window), result)
+}
+
+// CountOf returns how many of the documents exist, as of the last refresh.
+func (c *Client) CountOf(ctx context.Context, index string, ids []string) (count int, _ error) {
+	ids = slicesx.Filter(ids, IsValidID)
+	query := func(size int) any {
+		return map[string]any{"query": map[string]any{"ids": map[string]any{"values": ids[:size]}}}
+	}
+
+	for len(ids) > 0 {
+		var result SearchResult
+		size, err := c.SearchPage(ctx, index, "/_count?filter_path=count,_shards", len(ids), query, &result)
+		if err != nil {
+			return 0, err
+		}
+
+		count += int(result.Count)
+		ids = ids[size:]
+	}
+	return count, nil
 }
 
 // Document is the result for one ID of MultiGet.

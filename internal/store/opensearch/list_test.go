@@ -84,3 +84,16 @@ func TestDataLossCounter_RestoresMemoryOfDeletes(t *testing.T) {
 	must(t, e.CheckAndRaiseDataLossCounter(t.Context(), "1", 0, 1))
 	requireHour("after a process has died while freeing memory")
 }
+
+func TestSearches_FollowSmallResultWindow(t *testing.T) {
+	tier.Set(t, tier.Integration)
+	e := open(t, `{"settings": {"max_result_window": 5}}`)
+	e.createAndServe(t, "1", slices.Repeat([]string{"{}"}, 20)...)
+
+	_, _, err := e.ListDocsAwaitingEmbedding(t.Context(), "1", 100)
+	must(t, err)
+
+	must(t, e.DeleteBelowVersion(t.Context(), "1", 4))
+	must(t, e.Refresh(t.Context(), "1"))
+	e.requireCount(t, "ALIAS", `{"match_all": {}}`, 0)
+}

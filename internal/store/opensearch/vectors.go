@@ -104,10 +104,12 @@ func (ix *Index) CountChunks(ctx context.Context, generation string, ids []strin
 // ListDocsAwaitingEmbedding implements target.VectorReader. It searches for the documents whose
 // vectors still have to be computed.
 func (ix *Index) ListDocsAwaitingEmbedding(ctx context.Context, generation string, limit int) (ids []string, total int64, err error) {
+	const query = `{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`
+	body := func(size int) any { return fmt.Appendf(nil, query, size) }
+
 	var result engine.SearchResult
-	body := fmt.Appendf(nil,
-		`{"size":%d,"_source":false,"sort":["_doc"],"track_total_hits":true,"query":{"term":{"kafkasync.p":true}}}`, limit)
-	if err := ix.client.Search(ctx, ix.indexName(generation), "/_search?allow_partial_search_results=false", body, &result); err != nil {
+	_, err = ix.client.SearchPage(ctx, ix.indexName(generation), "/_search?allow_partial_search_results=false", limit, body, &result)
+	if err != nil {
 		return nil, 0, err
 	}
 
