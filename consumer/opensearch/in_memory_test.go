@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kafkasync/kafkasync/consumer"
@@ -62,6 +63,24 @@ func TestSearchEngine_RunsIndexerInVirtualTime(t *testing.T) {
 
 		k.Publish(consumertest.Truncate(topic, table)...)
 		wantAfter("a truncate")
+	})
+}
+
+func TestUpsert_BecomesSearchableInIndexWithoutRefreshes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		index, engine := newInMemory(t)
+
+		for id, outage := range []error{nil, nil, errors.New("connection refused")} {
+			must(t, index.Upsert(t.Context(), []consumer.Item[int, product]{{ID: id, Version: 2}}))
+			engine.Fail(outage)
+			<-time.After(7 * time.Second)
+			engine.Fail(nil)
+			<-time.After(7 * time.Second)
+
+			if found, err := index.HasAll(t.Context(), []int{id}); err != nil || !found {
+				t.Errorf("write %d: got %t (%v) from a search, want the document found", id, found, err)
+			}
+		}
 	})
 }
 

@@ -57,6 +57,7 @@ type Index[K comparable, Row any] struct {
 	truncating chan struct{}         // a lock
 	mapping    atomic.Pointer[field] // as of the last Scan or Read
 
+	isRefreshDue     atomic.Bool  // see refreshSoon
 	rejectionsInARow atomic.Int64 // since the last Upsert that has succeeded as a whole
 }
 

@@ -56,6 +56,8 @@ func newUnprepared(t *testing.T, s script) *Index[int, row] {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	ix.isRefreshDue.Store(true) // or a refresh would reach the script after its test
 	return ix
 }
 

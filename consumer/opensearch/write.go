@@ -201,6 +201,8 @@ func (ix *Index[K, Row]) sendBulk(ctx context.Context, writes []write, size int)
 		body = append(body, w.lines...)
 	}
 
+	defer ix.refreshSoon(ctx, refreshAttempts) // a request that fails may have written too
+
 	const query = "?timeout=30s&filter_path=errors,items.*._id,items.*.status,items.*.error"
 	return ix.client.Bulk(ctx, ix.cfg.Index, query, body)
 }

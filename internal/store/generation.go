@@ -205,6 +205,10 @@ func (gen *generation) backgroundTasks() []task {
 		{"catch up", afterReport, false, []step{gen.drainTopicForShutdown, gen.serveCatchUpRequest}},
 	}
 
+	if _, ok := gen.target.Reader.(target.Refresher); ok {
+		refresh := &refresher{gen: gen}
+		tasks = append(tasks, task{"refresh", checkInterval, false, []step{refresh.refreshAfterWrites}})
+	}
 	if gen.target.Queue != nil {
 		tasks = append(tasks, task{"trim", time.Second, true, []step{gen.trimConsumedQueueEntries}})
 	}

@@ -269,7 +269,8 @@ func (l *faultLoop) awaitConvergence() {
 func (l *faultLoop) divergence() string {
 	for _, name := range l.storeNames() {
 		store := l.stores[name]
-		if problem := sim.FirstDifference(store.target.Visible(true), l.Documents(store.query)); problem != "" {
+		searched := store.target.Visible(store.target.Kind != sim.Index) // only the store refreshes its index
+		if problem := sim.FirstDifference(searched, l.Documents(store.query)); problem != "" {
 			return fmt.Sprintf("store %s: %s", name, problem)
 		}
 	}
