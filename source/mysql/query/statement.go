@@ -62,6 +62,9 @@ func (c *documentConn) prepareStatement(ctx context.Context, q source.Query) (*d
 	if err := s.resolveResultColumns(ctx, t.QuotedName); err != nil {
 		return nil, s.classifyError(err)
 	}
+	if err := s.requireKnownZones(ctx); err != nil {
+		return nil, s.classifyError(err)
+	}
 
 	return s, nil
 }
