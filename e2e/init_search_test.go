@@ -42,8 +42,9 @@ func TestInitAndCheck_WriteIndexMappingAndAskForTimeZone(t *testing.T) {
 	}
 	checkContains(t, "the output of init", output, "search_logs.json: the index mapping")
 	checkContains(t, "the config file", read("kafkasync.yaml"), "index: search_logs\n      settings: ", "separator: _")
-	checkContains(t, "the settings file", read("search_logs.json"),
-		`"cost": {"type": "double"}`, `"day": {"type": "date"}`)
+	if settings := read("search_logs.json"); strings.Contains(settings, `"type"`) {
+		t.Errorf("got the settings file %s, want no type pinned", settings)
+	}
 
 	output, _, code := s.command(t, "check")
 	checkContains(t, "the output of check", output, "the database's time zone is UTC-1", "the column seen", "time_zone: UTC")

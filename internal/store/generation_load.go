@@ -31,8 +31,8 @@ func (f *filler) createPlannedGeneration(ctx context.Context, answer *record.Ans
 	if err := f.createIfTargetIsOurs(ctx, answer); err != nil {
 		return err
 	}
-	if doubles := known.Fractions.Doubles; len(doubles) > 0 && f.gen.target.Fractions != nil {
-		if err := f.gen.target.Fractions.MapAsDouble(ctx, f.gen.name, doubles); err != nil {
+	if fields := known.Widening.Widened; len(fields) > 0 && f.gen.target.Widener != nil {
+		if err := f.gen.target.Widener.Widen(ctx, f.gen.name, fields); err != nil {
 			return err
 		}
 	}

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
@@ -116,56 +115,6 @@ func (m *monitor) reconcileAfterExternalChange(ctx context.Context, answer *reco
 		}
 		return m.gen.leader.Send(ctx, record.Event{Generation: m.gen.name, RequestPass: why})
 	})
-}
-
-// mappingCheck holds the warnings about an index's field types. It is kept per generation, so the
-// warnings disappear once a reindex replaces the generation.
-type mappingCheck struct {
-	at       time.Time
-	cut      int // the length of record.Fractions.Cut
-	warnings []kafkasync.Fault
-}
-
-// checkMappingFitsQuery compares the field types of the live index with the columns of its
-// query, and with the values that it has got.
-func (m *monitor) checkMappingFitsQuery(ctx context.Context, answer *record.Answer, known *record.Generation) error {
-	last := m.gen.mapping.Load()
-	isCurrent := last != nil && time.Since(last.at) < checkQueryInterval && last.cut == len(known.Fractions.Cut)
-	if m.gen.target.Mapper == nil || known != answer.Record.Live || m.gen.def.Hash != m.gen.store.cfg.Definition.Hash ||
-		m.gen.store.whyQueryMustNotRun(m.gen.def.Query) != nil || isCurrent {
-		return nil //nolint:nilerr // checkQuery reports why the query is blocked
-	}
-
-	found, err := m.gen.target.Mapper.CheckMapping(ctx)
-	if err != nil {
-		return err
-	}
-
-	unrepairable, err := m.repairCutFields(ctx, &known.Fractions)
-	if err != nil {
-		return err
-	}
-
-	check := &mappingCheck{at: time.Now(), cut: len(known.Fractions.Cut)}
-	for _, one := range slices.Concat(found, unrepairable) {
-		check.warnings = append(check.warnings, kafkasync.Fault{Class: kafkasync.Wait, What: one.What, Risk: one.Why, Fix: one.Fix, Steps: one.Steps})
-	}
-	m.gen.mapping.Store(check)
-	return nil
-}
-
-// repairCutFields requests a reindex for the fields that have lost fractions, and returns warnings
-// about those that a reindex would not repair.
-func (m *monitor) repairCutFields(ctx context.Context, known *record.Fractions) ([]kafkasync.Finding, error) {
-	if m.gen.target.Fractions == nil || len(known.Cut) == 0 {
-		return nil, nil
-	}
-
-	repairable, warnings, err := m.gen.target.Fractions.JudgeCutFields(ctx, m.gen.name, known.Cut)
-	if err != nil || len(repairable) == 0 {
-		return warnings, err
-	}
-	return warnings, m.gen.leader.Send(ctx, record.Event{Generation: m.gen.name, Fractions: &record.Fractions{Repairable: repairable}})
 }
 
 // checkAlias detects that applications no longer see the live generation, such as after

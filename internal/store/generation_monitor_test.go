@@ -45,10 +45,6 @@ func (e *fakeSearchEngine) CheckMapping(context.Context) ([]kafkasync.Finding, e
 	return e.found, nil
 }
 
-func (*fakeSearchEngine) CheckTruncatedDecimals(context.Context, [][]byte) ([]kafkasync.Finding, error) {
-	return nil, nil
-}
-
 func TestCheckAlias_SkipsIndexThatIsStillLoading(t *testing.T) {
 	e := newFakeSearchEngine(t, 0)
 	answer := &record.Answer{

@@ -19,8 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkValuesAreSearchable reports values in sample documents that searches would miss: text in
-// binary columns, and numbers that would lose their fractional part.
+// checkValuesAreSearchable reports text in the binary columns of sample documents, which searches
+// would miss.
 func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	votes := map[string]int{} // by field: binary values that are text, minus those that are not
@@ -39,17 +39,10 @@ func checkValuesAreSearchable(ctx context.Context, one *worker.Store) []kafkasyn
 	}
 
 	maps.DeleteFunc(votes, func(_ string, n int) bool { return n <= 0 })
-	var found []kafkasync.Finding
-	if len(votes) > 0 {
-		found = append(found, textInBinaryColumnFinding(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
+	if len(votes) == 0 {
+		return nil
 	}
-
-	if mapper := one.Target.Mapper; mapper != nil {
-		documents, _ := loadSampleDocuments(ctx, one, keys)
-		truncated, _ := mapper.CheckTruncatedDecimals(ctx, documents) // the target check (S03) reports this error
-		found = append(found, truncated...)
-	}
-	return found
+	return []kafkasync.Finding{textInBinaryColumnFinding(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil)}
 }
 
 // textInBinaryColumnFinding returns the finding for fields that hold text in a binary column.

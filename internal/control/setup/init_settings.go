@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/worker"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // writeMappingForNewStore writes the index mapping file for the store that init is creating, and
@@ -70,5 +71,11 @@ func draftIndexMapping(ctx context.Context, cfg config.Config, s *config.Store) 
 		return "", nil
 	}
 
-	return targets.Named(s.Target.Kind).Settings(ctx, one.Target, columns, vectors)
+	var quotedIntegers []string
+	for _, c := range columns {
+		if c.Type == source.TypeBigInt && one.Encoding.BigintAsString {
+			quotedIntegers = append(quotedIntegers, c.Name)
+		}
+	}
+	return targets.Named(s.Target.Kind).Settings(ctx, one.Target, quotedIntegers, vectors)
 }

@@ -130,7 +130,8 @@ func (t *Target) connect(alive func() error) target.Target {
 		dest := target.Target{Writer: c, Marker: c, Reader: c, Switch: c}
 		if t.Guesser != nil {
 			dest.Mapper = t.Guesser
-			dest.Fractions = t.Guesser
+			dest.Widener = t.Guesser
+			dest.Writer = guessingWriter{c}
 		}
 		return dest
 	case Cache:

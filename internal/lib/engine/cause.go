@@ -2,6 +2,7 @@ package engine
 
 import (
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -32,7 +33,24 @@ func (c *Cause) Text() string {
 
 // unparsableField matches the start of the most common reason for rejecting a document.
 // Elasticsearch 8 puts a line and a column first.
-var unparsableField = regexp.MustCompile(`^(?:\[\d+:\d+\] )?(failed to parse field \[[^]]*\] of type \[\w+\])`)
+var unparsableField = regexp.MustCompile(`^(?:\[\d+:\d+\] )?(failed to parse field \[([^]]*)\] of type \[(\w+)\])`)
+
+// undecidedField matches the reason if one document has values of two types for a new field.
+var undecidedField = regexp.MustCompile(`^mapper \[([^]]*)\] cannot be changed from type \[(\w+)\] to \[(\w+)\]$`)
+
+// Misfit returns the path of the field whose type has rejected a value, or "". types holds that
+// type. For a new field, it holds the two types that the engine has guessed, sorted.
+func (c *Cause) Misfit() (path string, types []string) {
+	for cause := c; cause != nil; cause = cause.CausedBy {
+		if match := unparsableField.FindStringSubmatch(cause.Reason); match != nil {
+			return match[2], match[3:]
+		}
+		if match := undecidedField.FindStringSubmatch(cause.Reason); match != nil {
+			return match[1], slices.Sorted(slices.Values(match[2:]))
+		}
+	}
+	return "", nil
+}
 
 // Summary is Text without the values of a document: the types of the error and of its causes, and
 // the field that could not be parsed.

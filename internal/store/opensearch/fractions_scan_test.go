@@ -3,13 +3,33 @@ package opensearch
 import (
 	"context"
 	"encoding/json"
+	"math"
 	"net/http"
 	"slices"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 )
+
+func fractionsIn(path string, value any) (found []string) {
+	switch v := value.(type) {
+	case map[string]any:
+		for name, inner := range v {
+			found = append(found, fractionsIn(path+"."+name, inner)...)
+		}
+	case []any:
+		for _, element := range v {
+			found = append(found, fractionsIn(path, element)...)
+		}
+	case json.Number:
+		if f, err := v.Float64(); err == nil && f != math.Trunc(f) {
+			found = append(found, path)
+		}
+	}
+	return found
+}
 
 func FuzzPathsOfFractions_MatchDecodedDocument(f *testing.F) {
 	f.Add(`{"a":1,"b":2.0,"c":-2.5,"d":1e-2,"e":1E3,"f":"1.5","g":true}`)
@@ -23,18 +43,11 @@ func FuzzPathsOfFractions_MatchDecodedDocument(f *testing.F) {
 		if err != nil {
 			return
 		}
-		samples := map[string]numberSamples{}
-		for name, value := range document {
-			collectNumberSamples(samples, name, value)
-		}
-
 		var want []string
-		for path, n := range samples {
-			if n.fraction != "" {
-				want = append(want, path)
-			}
+		for name, value := range document {
+			want = append(want, fractionsIn(name, value)...)
 		}
-		slices.Sort(want)
+		want = slicesx.SortedSet(want)
 
 		body, _ := json.Marshal(document) // without duplicate names
 		if got := pathsOfFractions([]target.Document{{Body: body}}); len(body) <= record.MaxReasonBytes && !slices.Equal(got, want) {
@@ -43,7 +56,7 @@ func FuzzPathsOfFractions_MatchDecodedDocument(f *testing.F) {
 	})
 }
 
-func TestFindCutFields_ReadsMappingOnlyForUnknownFields(t *testing.T) {
+func TestFindNarrowFields_ReadsMappingOnlyForUnknownFields(t *testing.T) {
 	reads := 0
 	x := newScriptedIndex(t, anyURL, func(context.Context, string) (int, string) {
 		reads++
@@ -63,7 +76,7 @@ func TestFindCutFields_ReadsMappingOnlyForUnknownFields(t *testing.T) {
 		{`{"specs":{"cm":2.5}}`, nil, 2},
 		{`{"specs":{"cm":2.5}}`, nil, 3},
 	} {
-		cut, err := x.FindCutFields(t.Context(), "1", []target.Document{{Body: []byte(c.body)}, {}})
+		cut, err := x.FindNarrowFields(t.Context(), "1", []target.Document{{Body: []byte(c.body)}, {}}, nil)
 		if err != nil || !slices.Equal(cut, c.cut) || reads != c.reads {
 			t.Errorf("%s: got %q, %v and %d reads, want %q and %d", c.body, cut, err, reads, c.cut, c.reads)
 		}

@@ -30,7 +30,8 @@ type Index struct {
 	uuids     sync.Map   // of the indexes, by generation, as first seen
 	aliasMu   sync.Mutex // serializes alias updates
 	outage    shardOutage
-	fractions fractionCache
+	integers  fieldCache[indexField] // see findCuttingFields
+	widenings fieldCache[widening]
 
 	added       sync.Map // see addedTo
 	misdirected sync.Map // by generation, another index to which a write has gone
@@ -62,7 +63,7 @@ func New(cfg Config, name string) (*Index, error) {
 
 // Target returns the index as the target of a store.
 func (ix *Index) Target() target.Target {
-	return target.Target{Writer: ix, Marker: ix, Owners: ix, Reader: ix, Switch: ix, Mapper: ix, Fractions: ix}
+	return target.Target{Writer: ix, Marker: ix, Owners: ix, Reader: ix, Switch: ix, Mapper: ix, Widener: ix}
 }
 
 // Reconnect implements target.DataLossDetector.

@@ -8,7 +8,6 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -27,16 +26,20 @@ func (ix *Index) columns(ctx context.Context) ([]source.ResultColumn, error) {
 	return columns, nil
 }
 
+// columnNamed returns a column, or the zero value if the query has none of that name.
+func columnNamed(columns []source.ResultColumn, name string) source.ResultColumn {
+	if at := slices.IndexFunc(columns, func(c source.ResultColumn) bool { return c.Name == name }); at >= 0 {
+		return columns[at]
+	}
+	return source.ResultColumn{}
+}
+
 // fieldMapping returns the mapping for a column type; "" leaves the field to the engine. Text gets
 // the engine's default mapping for strings.
 func fieldMapping(t source.BaseType) string {
 	switch t {
-	case source.TypeInt, source.TypeBigInt:
-		return `{"type": "long"}`
 	case source.TypeFloat, source.TypeDecimal:
 		return `{"type": "double"}`
-	case source.TypeBool:
-		return `{"type": "boolean"}`
 	case source.TypeDate, source.TypeLocalTimestamp, source.TypeTimestamp:
 		return `{"type": "date"}`
 	case source.TypeText, source.TypeBinary, source.TypeTime:
@@ -96,20 +99,15 @@ func isColumnTypeTemplate(template any) bool {
 }
 
 // InitialIndexSettingsJSON returns the JSON of an index's settings and mappings, as a starting
-// point for the user's own settings file. It maps each vector, and each column whose type is known.
-func InitialIndexSettingsJSON(columns []source.ResultColumn, vectors ...VectorField) string {
+// point for the user's own settings file. It maps only what the store cannot derive: vectors, and
+// the integer columns that documents hold as strings. A type in this file follows no migration.
+func InitialIndexSettingsJSON(quotedIntegers []string, vectors ...VectorField) string {
 	var lines []string
-	settings := "{}"
-	for _, c := range columns {
-		mapping := fieldMapping(c.Type)
-		if c.Tenant {
-			mapping = `{"type": "keyword"}`
-		}
-		if mapping != "" {
-			lines = append(lines, fmt.Sprintf("\n      %s: %s", quoteJSON(c.Name), mapping))
-		}
+	for _, name := range quotedIntegers {
+		lines = append(lines, fmt.Sprintf("\n      %s: %s", quoteJSON(name), `{"type": "long"}`))
 	}
 
+	settings := "{}"
 	for _, v := range vectors {
 		lines = append(lines, fmt.Sprintf("\n      %s: %s", quoteJSON(v.Name), v.mapping()))
 		if !v.Elasticsearch {
@@ -137,43 +135,40 @@ func (ix *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) 
 	}
 
 	var found []kafkasync.Finding
-	inFile := ensureChildObject(ensureChildObject(ix.buildCreateIndexBody(), "mappings"), "properties")
 	for _, index := range live {
 		found = append(found, ix.unsearchableVectorWarnings(index)...)
 		found = append(found, ix.narrowedAliasWarnings(index)...)
 
 		for _, c := range columns {
-			declared, _ := inFile[c.Name].(map[string]any)
-			mapped := index.Mappings.Properties[c.Name].Type
-			f := kafkasync.Finding{ID: finding.IndexMappings, Severity: kafkasync.SeverityWarning}
-			f.Fix, f.Steps = step.Command("kafkasync store rebuild " + ix.store).Fields()
-			f.What = fmt.Sprintf("the index %s maps the field %q as %s, ", index.name, c.Name, mapped)
+			mapped := index.field(c.Name).Type
+			what := fmt.Sprintf("the index %s maps the field %q as %s, ", index.name, c.Name, mapped)
 
 			switch {
 			case !index.isCreatedByKafkasync():
-				continue
-			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
-				f.What += "but the column can contain fractional values"
-				f.Why = "filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9"
-				// The type comes from the settings file or from the column's SQL type, so a reindex
-				// would not change the type.
-				if declared["type"] == mapped || index.hasColumnTypeTemplate(c.Name) {
-					f.Fix = `map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`
-				}
+			case ix.pinsDecimalAsInteger(index, c):
+				found = append(found, finding.Warning(finding.IndexMappings, what+"but the column can contain fractional values",
+					"filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9",
+					`map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`))
 			case c.Tenant && mapped == "text":
-				f.What += "but it names the tenant"
-				f.Why = "a filter for the tenant acme also matches the documents of acme-labs"
-				f.Fix = `map the field as {"type": "keyword"} in the settings file`
-			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasColumnTypeTemplate(c.Name):
-				f.What += "but the column is text"
-				f.Why = "a document is rejected if this field contains text that is not a date"
-			default:
-				continue
+				found = append(found, finding.Warning(finding.IndexMappings, what+"but it names the tenant",
+					"a filter for the tenant acme also matches the documents of acme-labs",
+					`map the field as {"type": "keyword"} in the settings file`))
 			}
-			found = append(found, f)
 		}
 	}
 	return found, nil
+}
+
+// pinsDecimalAsInteger reports whether the user maps a column with fractions as an integer, in the
+// settings file or in an index template. No reindex would change that type.
+func (ix *Index) pinsDecimalAsInteger(index *indexInfo, c source.ResultColumn) bool {
+	mapped := index.field(c.Name).Type
+	if c.Type != source.TypeFloat && c.Type != source.TypeDecimal || !isInteger(mapped) {
+		return false
+	}
+
+	inFile := ensureChildObject(ensureChildObject(ix.buildCreateIndexBody(), "mappings"), "properties")
+	return ensureChildObject(inFile, c.Name)["type"] == mapped || index.hasColumnTypeTemplate(c.Name)
 }
 
 func isInteger(fieldType string) bool {

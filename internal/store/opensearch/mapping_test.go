@@ -63,7 +63,7 @@ const (
 
 func TestMapping_UsesColumnTypeNotFirstValue(t *testing.T) {
 	tier.Set(t, tier.Integration)
-	for _, settings := range []string{"", opensearch.InitialIndexSettingsJSON(columns)} {
+	for _, settings := range []string{"", opensearch.InitialIndexSettingsJSON(nil)} {
 		e := open(t, "").withTypedColumns(t, settings)
 		rejected := e.createAndServe(t, "1", `{"day":"0044-03-15 BC"}`, misleading, ordinary)
 		if len(rejected) != 1 || rejected["0"] == nil {
@@ -108,7 +108,7 @@ func TestMapping_UserMappingOverridesDerivedMapping(t *testing.T) {
 	}
 }
 
-func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
+func TestCheckMapping_WarnsOnlyOfTypesThatNoReindexRepairs(t *testing.T) {
 	tier.Set(t, tier.Integration)
 	warnings := func(e indexFixture) (all []string) {
 		found, err := e.CheckMapping(t.Context())
@@ -122,13 +122,8 @@ func TestCheckMapping_WarnsOfGuessedTypesUntilReindex(t *testing.T) {
 	earlier := open(t, "")
 	earlier.createAndServe(t, "1", misleading)
 	e := earlier.withTypedColumns(t, "")
-	if got := warnings(e); !slices.Equal(got, []string{"price: kafkasync", "weight: kafkasync", "code: kafkasync"}) {
-		t.Errorf("got %q, want a rebuild advised for three fields", got)
-	}
-
-	e.createAndServe(t, "2", misleading)
 	if got := warnings(e); got != nil {
-		t.Errorf("got %q after the rebuild, want no warning", got)
+		t.Errorf("got %q for guessed types, want no warning", got)
 	}
 
 	e = e.withTypedColumns(t, `{"mappings": {"properties": {"price": {"type": "long"}, "code": {"type": "date"}}}}`)

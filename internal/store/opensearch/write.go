@@ -162,7 +162,7 @@ func (ix *Index) sendBulk(ctx context.Context, generation string, body []byte, r
 		case item.HasForeignVersion(): // no ContentError, because a delete would be ignored too
 			rejections[item.ID] = errors.New(engine.ForeignVersionReason + "; stop that program, and rebuild the store")
 		case item.IsRejected():
-			rejections[item.ID] = target.ContentError{Err: errors.New(item.Error.Text())}
+			rejections[item.ID] = target.ContentError{Err: &rejectionError{item.Error}}
 		case item.Error.IsShardUnavailable():
 			unavailable.Add(item.ID, ix.itemError(generation, &item))
 			ix.outage.note()

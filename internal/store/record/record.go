@@ -164,7 +164,7 @@ type Generation struct {
 	Damage  Damage  `json:"damage,omitzero"`
 	Tenants Tenants `json:"tenants,omitzero"`
 
-	Fractions Fractions `json:"fractions,omitzero"`
+	Widening Widening `json:"fractions,omitzero"`
 	// Verifying is the progress of Record.Verification, if it has the same ID.
 	Verifying *VerificationProgress `json:"verifying,omitempty"`
 	// LoadWork is the time that the process in charge (see Answer.InCharge) spent on first loading
@@ -267,13 +267,13 @@ func (r *Record) StartReindexIfNeeded(d Definition, now time.Time) {
 			if now.Sub(newest.steadySince()) < time.Hour {
 				next.Losses = newest.Losses + 1
 			}
-		case len(newest.Fractions.Repairable) > 0 && !newest.HasLostData():
-			next.Why = "a field has got a fraction, after the search engine had guessed that it is an integer"
+		case newest.isWideningDue(now):
+			next.Why = "a field has got a value that does not fit the type that the search engine had guessed"
 		default:
 			return
 		}
 		next.inheritTenants(newest)
-		next.Fractions = newest.Fractions.forNextGeneration()
+		next.Widening = newest.nextWidening(now)
 
 		// Keep the names increasing: two generations may start within the same second, and a new
 		// leader's clock may be behind.
@@ -344,8 +344,8 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 	gen.Resending = gen.Resending && (e.Swept == 0 || gen.Stage != Sent)
 
 	gen.updateRejectedDocuments(e, now)
-	if e.Fractions != nil {
-		gen.Fractions.add(e.Fractions)
+	if e.Widening != nil {
+		gen.Widening.add(e.Widening)
 	}
 	if e.Fields != nil {
 		gen.Fields = e.Fields

@@ -154,8 +154,8 @@ type Event struct {
 	AliasAdopted string `json:"alias_adopted,omitempty"` // clears this Generation.AdoptAlias
 
 	Fields []string `json:"fields,omitempty"` // see Generation.Fields
-	// Fractions is added to Generation.Fractions.
-	Fractions *Fractions `json:"fractions,omitempty"`
+	// Widening is added to Generation.Widening.
+	Widening *Widening `json:"fractions,omitempty"`
 	// NextQuery is set if the old query has started to fail during a reindex, as after a column was
 	// dropped. It holds the Definition.Hash of the generation being built. The live generation is
 	// then updated with that generation's query until the reindex is complete.

@@ -34,8 +34,8 @@ type Target struct {
 	Queue Queue
 	// Mapper checks the field types of an index. It is nil if the target's fields are untyped.
 	Mapper MappingChecker
-	// Fractions is nil unless the target guesses a field's type from its first value.
-	Fractions FractionKeeper
+	// Widener is nil unless the target guesses a field's type from its first value.
+	Widener Widener
 	// Embedder adds vector embeddings to documents, and is nil if the store is configured without
 	// any. If Embedder is set, Reader must implement VectorReader.
 	Embedder Embedder
@@ -150,24 +150,23 @@ type LossCounter interface {
 
 // MappingChecker is implemented by a target whose fields are typed.
 type MappingChecker interface {
-	// CheckMapping returns a warning for each field of the live index whose type cannot hold the
-	// values of its column, and for an alias that hides documents.
+	// CheckMapping returns a warning for each field of the live index to which the user has given
+	// a type that does not fit its column, and for an alias that hides documents.
 	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
-	// CheckTruncatedDecimals returns a warning for each number in the documents that would lose its
-	// fractional part when stored.
-	CheckTruncatedDecimals(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error)
 }
 
-// FractionKeeper finds the fields that cut off fractions, because their first value was whole. A
-// field is named by its path, such as "specs.kg".
-type FractionKeeper interface {
-	// FindCutFields returns the integer fields for which written documents have a fraction.
-	FindCutFields(ctx context.Context, generation string, docs []Document) ([]string, error)
-	// JudgeCutFields returns those of the fields that a reindex would repair, and warnings about
-	// the others.
-	JudgeCutFields(ctx context.Context, generation string, fields []string) (repairable []string, _ []kafkasync.Finding, _ error)
-	// MapAsDouble keeps a generation without documents from guessing the type of the fields.
-	MapAsDouble(ctx context.Context, generation string, fields []string) error
+// Widener repairs the fields whose type was guessed too narrow from their first value: an integer
+// that gets a fraction, or a date that gets other text. A field is named by its path, such as
+// "specs.kg".
+type Widener interface {
+	// FindNarrowFields returns the fields that cannot hold a value of the documents. Those were
+	// just written, or are in rejected.
+	FindNarrowFields(ctx context.Context, generation string, docs []Document, rejected map[string]error) ([]string, error)
+	// JudgeNarrowFields returns the fields that a reindex should widen: those of the given ones
+	// that it would repair, and others that are likely to follow. It warns about the rest.
+	JudgeNarrowFields(ctx context.Context, generation string, fields []string) (repairable []string, _ []kafkasync.Finding, _ error)
+	// Widen makes a generation without documents choose the wider type for the fields.
+	Widen(ctx context.Context, generation string, fields []string) error
 }
 
 // Watcher detects bulk changes by other programs that a DataLossDetector cannot detect, such as a

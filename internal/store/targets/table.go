@@ -185,7 +185,7 @@ type searchEngine opensearch.Engine
 
 // initialSettings returns a settings file whose vectors the server can index.
 func (e searchEngine) initialSettings(
-	ctx context.Context, dest target.Target, columns []source.ResultColumn, vectors []Vector,
+	ctx context.Context, dest target.Target, quotedIntegers []string, vectors []Vector,
 ) (string, error) {
 	engine := opensearch.Engine(e)
 	if index, ok := dest.Writer.(*opensearch.Index); ok && len(vectors) > 0 {
@@ -199,7 +199,7 @@ func (e searchEngine) initialSettings(
 			return "", err
 		}
 	}
-	return opensearch.InitialIndexSettingsJSON(columns, fields...), nil
+	return opensearch.InitialIndexSettingsJSON(quotedIntegers, fields...), nil
 }
 
 func checkIndexName(_, name, quoted string) (what, fix string) {

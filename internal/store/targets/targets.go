@@ -54,8 +54,8 @@ type Kind struct {
 	// `kafkasync init`. .Name is the name of the store.
 	Destination string
 	// Settings returns the text of the settings file that `kafkasync init` writes. It is nil if the
-	// target has no such file.
-	Settings func(ctx context.Context, dest target.Target, columns []source.ResultColumn, vectors []Vector) (string, error)
+	// target has no such file. quotedIntegers are the columns that "bigint: string" affects.
+	Settings func(ctx context.Context, dest target.Target, quotedIntegers []string, vectors []Vector) (string, error)
 	// Rename turns a store name that `kafkasync init` has derived from a table name into a name
 	// that the target accepts. It is nil if the target accepts any name.
 	Rename func(name string) string

@@ -99,23 +99,23 @@ func (w *Writer) finish(ctx context.Context, docs []target.Document, rejected ma
 	if err := w.removeOldCopies(ctx, docs, rejected, !o.repairs); err != nil {
 		return err
 	}
-	return w.reportCutFields(ctx, docs)
+	return w.reportNarrowFields(ctx, docs, rejected)
 }
 
-// reportCutFields tells the leader of the fields that have newly lost a fraction. It precedes the
-// commit of the message, because no comparison of documents would find the loss later.
-func (w *Writer) reportCutFields(ctx context.Context, docs []target.Document) error {
-	keeper := w.cfg.Target.Fractions
-	known := w.cfg.state().Fractions.Cut
-	if keeper == nil || len(known) >= record.MaxCutFields {
+// reportNarrowFields tells the leader of the fields that are newly too narrow. It precedes the
+// commit of the message, because no comparison of documents would find a lost fraction later.
+func (w *Writer) reportNarrowFields(ctx context.Context, docs []target.Document, rejected map[string]error) error {
+	widener := w.cfg.Target.Widener
+	known := w.cfg.state().Widening.Narrow
+	if widener == nil || len(known) >= record.MaxNarrowFields {
 		return nil
 	}
 
-	cut, err := keeper.FindCutFields(ctx, w.cfg.Generation, docs)
-	if cut = slicesx.Without(cut, known...); err != nil || len(cut) == 0 {
+	narrow, err := widener.FindNarrowFields(ctx, w.cfg.Generation, docs, rejected)
+	if narrow = slicesx.Without(narrow, known...); err != nil || len(narrow) == 0 {
 		return err
 	}
-	return w.cfg.Leader.Send(ctx, record.Event{Generation: w.cfg.Generation, Fractions: &record.Fractions{Cut: cut}})
+	return w.cfg.Leader.Send(ctx, record.Event{Generation: w.cfg.Generation, Widening: &record.Widening{Narrow: narrow}})
 }
 
 // writeRequest writes the first n documents, and adds those that the target rejects to rejected.

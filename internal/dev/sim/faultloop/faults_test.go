@@ -66,6 +66,7 @@ func faultKinds() []faultKind {
 		{"writes that succeed but report failure", stores, loseWriteResponses},
 		{"outage of a target", stores, stopTarget},
 		{"reindex", stores, reindex},
+		{"values whose type widens", mappingAsVictim, widenValues},
 	}
 }
 

@@ -79,6 +79,8 @@ type faultLoop struct {
 	stores map[string]*loopStore
 	writer *sim.RandomWriter
 	struck map[string]bool // the victims of the faults that have not ended
+
+	widened []string // the fields that have got a value of a wider type
 }
 
 type loopStore struct {
@@ -121,6 +123,7 @@ func newFaultLoop(t *testing.T, seed uint64) *faultLoop {
 		s.OtherEntries += fmt.Sprintf(", {name: %s, table: public.items, query: %q, %s: %s}",
 			name, sim.AllItems, kind.Name, kind.Settings)
 	}
+	s.Target.Guesser = &sim.TypeGuesser{}
 	s.Plain = s.Config
 	s.Config = s.ConfigWith(sim.JoinedItems)
 
@@ -273,6 +276,10 @@ func (l *faultLoop) divergence() string {
 		if problem := sim.FirstDifference(searched, l.Documents(store.query)); problem != "" {
 			return fmt.Sprintf("store %s: %s", name, problem)
 		}
+	}
+
+	if field := l.narrowField(); field != "" {
+		return "got a narrow type for " + field + ", want it widened"
 	}
 
 	status := l.Status()

@@ -12,7 +12,7 @@ import (
 // The simulated index never refreshes itself.
 func TestStore_MakesEachChangeSearchable(t *testing.T) {
 	sim.RunStore(t, sim.StoreSetup{}, func(s *sim.StoreCluster) {
-		sim.Sleep(time.Minute) // the first pass refreshes the index too
+		sim.Sleep(20 * time.Second) // the first pass refreshes the index too
 
 		for id := range int64(3) {
 			s.DB.Commit(sim.Steps(sourcetest.Delete, id+1, id+1, ""))
