@@ -8,7 +8,9 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
@@ -263,4 +265,94 @@ func TestIndex_ReadsBackCompositeIDs(t *testing.T) {
 			t.Errorf("%v: got %t (%v), want %t", ids, got, err, want)
 		}
 	}
+}
+
+func TestIndex_FailsWritesThatForeignVersionsKeepOut(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, "")
+	now := time.Now()
+	version := 2 * now.UnixMicro()
+
+	f.put(version+2*time.Hour.Microseconds(), "by a clock that is ahead", 1)
+	f.put(version, "outdated", 1)
+
+	f.send(http.MethodPut, fmt.Sprint("/INDEX/_doc/2?version_type=external&version=", now.UnixNano()), `{"name":"old"}`)
+	for call, err := range map[string]error{
+		"Upsert":   f.Upsert(t.Context(), []consumer.Item[int, product]{{ID: 2, Version: version}}),
+		"Delete":   f.Delete(t.Context(), []consumer.Ref[int]{{ID: 2, Version: version}}),
+		"Truncate": f.Truncate(t.Context(), version),
+	} {
+		if !strings.Contains(fmt.Sprint(err), "give the consumer a new index") {
+			t.Errorf("%s: got %v, want an error with its fix", call, err)
+		}
+	}
+}
+
+func TestTruncate_DeletesEachDocumentOnceForAllPartitions(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, "")
+	f.put(10, "old", upTo(3000)...)
+
+	var partitions sync.WaitGroup
+	for range 12 {
+		partitions.Go(func() {
+			if err := f.Truncate(t.Context(), 20); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	partitions.Wait()
+
+	got := f.send(http.MethodGet, "/INDEX/_stats/indexing?filter_path=_all.primaries.indexing.delete_total", "")
+	if !strings.Contains(got, ":3000}") {
+		t.Errorf("got %s, want 3000 deletes", got)
+	}
+}
+
+func TestEqual_AcceptsVectorsAsEngineReturnsThem(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, "")
+
+	// Where the engine lacks that type, the first write creates the index.
+	const mapping = `{"mappings":{"properties":{"stock":{"type":"dense_vector","dims":3}}}}`
+	err := f.client.Send(t.Context(), http.MethodPut, "/"+f.name, []byte(mapping), nil)
+	if !strings.Contains(fmt.Sprint(err), "No handler for type") {
+		must(t, err)
+	}
+
+	rows := map[int]product{1: {Stock: []float64{1.0 / 3, 0.7, -2e-5}}, 2: {Name: "without a vector"}}
+	for id, row := range rows {
+		must(t, f.Upsert(t.Context(), []consumer.Item[int, product]{{ID: id, Row: row, Version: 2}}))
+	}
+
+	scanned := map[int]json.RawMessage{}
+	must(t, f.Scan(t.Context(), func(page map[int]json.RawMessage) error {
+		maps.Copy(scanned, page)
+		return nil
+	}))
+	read, err := f.Read(t.Context(), []int{1, 2})
+	must(t, err)
+
+	for _, docs := range []map[int]json.RawMessage{scanned, read} {
+		other := product{Stock: []float64{1.0 / 3, 0.6, -2e-5}}
+		if !f.Equal(rows[1], docs[1]) || !f.Equal(rows[2], docs[2]) || f.Equal(other, docs[1]) {
+			t.Errorf("got %s and %s, want each equal to its own row alone", docs[1], docs[2])
+		}
+	}
+}
+
+func TestIndex_FollowsSmallResultWindow(t *testing.T) {
+	tier.Set(t, tier.Targets)
+	f := newFixture[int](t, `{"settings":{"number_of_shards":3}}`)
+	f.put(10, "old", upTo(300)...)
+	f.send(http.MethodPut, "/INDEX/_settings", `{"index.max_result_window":50}`)
+	f.send(http.MethodPost, "/INDEX/_refresh", "")
+
+	if got, err := f.HasAll(t.Context(), upTo(300)); err != nil || !got {
+		t.Errorf("got %t (%v), want all documents found", got, err)
+	}
+
+	f.put(30, "new", 7)
+	must(t, f.Truncate(t.Context(), 20))
+	f.requireNames(map[int]string{7: "new"})
 }

@@ -56,6 +56,8 @@ func newUnprepared(t *testing.T, s script) *Index[int, row] {
 	if err != nil {
 		t.Fatal(err)
 	}
+
+	ix.isRefreshDue.Store(true) // or a refresh would reach the script after its test
 	return ix
 }
 
@@ -88,12 +90,14 @@ func TestSync_DeadLettersOnlyRejectedDocuments(t *testing.T) {
 	}{
 		"written":         {`"status":201`, 1, 0},
 		"a newer version": {`"status":409,"error":{"type":"version_conflict_engine_exception"}`, 1, 0},
-		"rejected":        {`"status":400,"error":{"type":"mapper_parsing_exception"}`, 1, 1},
-		"a busy model":    {`"status":400,"error":{"type":"status_exception"}`, 0, 0},
-		"no model":        {`"status":409,"error":{"type":"status_exception"}`, 0, 0},
-		"closed":          {`"status":400,"error":{"type":"index_closed_exception"}`, 0, 0},
-		"overloaded":      {`"status":429,"error":{"type":"rejected_execution_exception"}`, 0, 0},
-		"no shard":        {`"status":503,"error":{"type":"unavailable_shards_exception"}`, 0, 0},
+		"foreign": {`"status":409,"error":{"type":"version_conflict_engine_exception",` +
+			`"reason":"[7]: version conflict, current version [1799539200000000000] is higher than the one provided [2]"}`, 1, 1},
+		"rejected":     {`"status":400,"error":{"type":"mapper_parsing_exception"}`, 1, 1},
+		"a busy model": {`"status":400,"error":{"type":"status_exception"}`, 0, 0},
+		"no model":     {`"status":409,"error":{"type":"status_exception"}`, 0, 0},
+		"closed":       {`"status":400,"error":{"type":"index_closed_exception"}`, 0, 0},
+		"overloaded":   {`"status":429,"error":{"type":"rejected_execution_exception"}`, 0, 0},
+		"no shard":     {`"status":503,"error":{"type":"unavailable_shards_exception"}`, 0, 0},
 	} {
 		ix := newScripted(t, func(request string) (int, string) {
 			if strings.Contains(request, `{"delete":`) {
@@ -114,7 +118,7 @@ func TestSync_DeadLettersOnlyRejectedDocuments(t *testing.T) {
 			}
 
 			k.Pass(20 * time.Second)
-			if got, want := len(k.DeadLetters()) > 0, name == "rejected" || name == "a busy model"; got != want {
+			if got, want := len(k.DeadLetters()) > 0, tt.letters > 0 || name == "a busy model"; got != want {
 				t.Errorf("%s: got a dead letter after the retries: %t, want %t", name, got, want)
 			}
 		})
@@ -255,6 +259,40 @@ func TestEqual_IgnoresOnlyVersionOrderAndSpelling(t *testing.T) {
 	} {
 		if got := new(Index[int, json.RawMessage]).Equal([]byte(loaded), []byte(source)); got != want {
 			t.Errorf("%s: got %t, want %t", source, got, want)
+		}
+	}
+}
+
+func TestRead_AsksForVectorsOnlyWhereEngineKnowsHow(t *testing.T) {
+	type embedded struct {
+		Price  float64   `json:"price"`
+		Vector []float64 `json:"vector"`
+	}
+
+	for _, knowsParameter := range []bool{true, false} {
+		server := script(func(request string) (int, string) {
+			switch isAsked := strings.Contains(request, "_source_exclude_vectors=false"); {
+			case strings.Contains(request, "_mapping"):
+				return http.StatusOK, `{"p":{"mappings":{"properties":{"vector":{"type":"dense_vector"}}}}}`
+			case isAsked && !knowsParameter:
+				return http.StatusBadRequest, `{"error":{"type":"illegal_argument_exception"}}`
+			case !isAsked && knowsParameter:
+				return http.StatusOK, `{"docs":[{"_id":"7","found":true,"_source":{"price":100}}]}`
+			}
+			return http.StatusOK, `{"docs":[{"_id":"7","found":true,"_source":{"price":100,"vector":[0.33333334]}}]}`
+		})
+
+		ix, err := New[int, embedded](Config{URL: "http://search.example", Index: "p", Transport: server})
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		docs, err := ix.Read(t.Context(), []int{7})
+		if err != nil || !ix.Equal(embedded{100, []float64{1.0 / 3}}, docs[7]) {
+			t.Errorf("got %s (%v), want it equal to its row", docs[7], err)
+		}
+		if ix.Equal(embedded{100, []float64{0.34}}, docs[7]) || ix.Equal(embedded{100.01, []float64{1.0 / 3}}, docs[7]) {
+			t.Errorf("got %s equal to another vector or price, want it different", docs[7])
 		}
 	}
 }

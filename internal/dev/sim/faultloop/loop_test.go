@@ -79,6 +79,8 @@ type faultLoop struct {
 	stores map[string]*loopStore
 	writer *sim.RandomWriter
 	struck map[string]bool // the victims of the faults that have not ended
+
+	widened []string // the fields that have got a value of a wider type
 }
 
 type loopStore struct {
@@ -121,6 +123,7 @@ func newFaultLoop(t *testing.T, seed uint64) *faultLoop {
 		s.OtherEntries += fmt.Sprintf(", {name: %s, table: public.items, query: %q, %s: %s}",
 			name, sim.AllItems, kind.Name, kind.Settings)
 	}
+	s.Target.Guesser = &sim.TypeGuesser{}
 	s.Plain = s.Config
 	s.Config = s.ConfigWith(sim.JoinedItems)
 
@@ -269,9 +272,14 @@ func (l *faultLoop) awaitConvergence() {
 func (l *faultLoop) divergence() string {
 	for _, name := range l.storeNames() {
 		store := l.stores[name]
-		if problem := sim.FirstDifference(store.target.Visible(true), l.Documents(store.query)); problem != "" {
+		searched := store.target.Visible(store.target.Kind != sim.Index) // only the store refreshes its index
+		if problem := sim.FirstDifference(searched, l.Documents(store.query)); problem != "" {
 			return fmt.Sprintf("store %s: %s", name, problem)
 		}
+	}
+
+	if field := l.narrowField(); field != "" {
+		return "got a narrow type for " + field + ", want it widened"
 	}
 
 	status := l.Status()
