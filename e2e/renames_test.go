@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -43,7 +44,7 @@ func testRenames(t *testing.T, db *migratedDB) {
 		}
 	}
 
-	for _, table := range []string{"orders", "w_products", "w_drafts", "w_notes"} {
+	for _, table := range []string{"orders", "w_products", "w_tags", "w_drafts", "w_notes"} {
 		run("CREATE TABLE "+table+" (id int PRIMARY KEY)", "INSERT INTO "+table+" VALUES (1), (2), (3), (4)")
 	}
 	run("CREATE TABLE items (id int, order_id int, PRIMARY KEY (id, order_id))")
@@ -70,6 +71,7 @@ func testRenames(t *testing.T, db *migratedDB) {
 	awaitRecords(t, 1, topic("orders"), "sweep=")
 	awaitRecords(t, 1, topic("w_products"), "sweep=")
 
+	run("ALTER TABLE w_tags RENAME TO w_labels", "CREATE VIEW w_tags AS SELECT 1 AS id")
 	run("ALTER TABLE w_drafts RENAME TO w_sketches", "INSERT INTO w_sketches VALUES (5)",
 		"CREATE TABLE w_sessions (session_key varchar(40) PRIMARY KEY)", "INSERT INTO w_sessions VALUES ('cookie')",
 		"ALTER TABLE w_products RENAME TO w_goods", "CREATE VIEW w_products AS SELECT * FROM w_goods", "INSERT INTO w_goods VALUES (5)",
@@ -80,6 +82,12 @@ func testRenames(t *testing.T, db *migratedDB) {
 	run("INSERT INTO positions VALUES (1, 2)", "DELETE FROM w_products WHERE id = 1")
 	awaitRecords(t, 1, topic("orders"), `{"id":2}`, "op=u")
 	awaitRecords(t, 1, topic("w_products"), `{"id":1}`, "op=d")
+
+	status, err := s.status(t.Context())
+	must(t, err)
+	if slices.Contains(status.Pipelines[0].Tables, db.schema+".w_tags") {
+		t.Error("got the former name w_tags, want none for a view that does not read the table")
+	}
 
 	n.terminate(t)
 	run("ALTER TABLE w_notes RENAME TO w_between", "INSERT INTO w_between VALUES (5)", "ALTER TABLE w_between RENAME TO w_memos",

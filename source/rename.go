@@ -24,10 +24,11 @@ type RenameObserver interface {
 	ObserveID(ctx context.Context, table, id string) error
 }
 
-// ViewFinder is a source that can tell views from tables.
+// ViewFinder is a source that can tell what stands in for a renamed table.
 type ViewFinder interface {
-	// ViewsAmong returns the names that a view has now.
-	ViewsAmong(ctx context.Context, names []string) ([]string, error)
+	// ViewsOf takes a table for each name, and returns the names that now belong to a view of that
+	// table. A view whose definition is hidden counts as one.
+	ViewsOf(ctx context.Context, tables map[string]string) ([]string, error)
 }
 
 // IsFormerName reports whether the entry is a name under which a renamed table is still published.

@@ -2,21 +2,37 @@ package mysql
 
 import (
 	"context"
+	"maps"
+	"slices"
+	"strings"
 
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/catalog"
+	"github.com/kafkasync/kafkasync/source/mysql/server"
 )
 
 // NamesInUse implements source.NameChecker.
 func (s *Source) NamesInUse(ctx context.Context, names []string) ([]string, error) {
-	return s.findNames(ctx, names, func(*catalog.Table) bool { return true })
+	return s.findNames(ctx, names, func(c *server.Session, name string) (bool, error) {
+		t, err := catalog.Find(ctx, c, name)
+		return t != nil, err
+	})
 }
 
-// ViewsAmong implements source.ViewFinder.
-func (s *Source) ViewsAmong(ctx context.Context, names []string) ([]string, error) {
-	return s.findNames(ctx, names, func(t *catalog.Table) bool { return !t.IsBaseTable() })
+// ViewsOf implements source.ViewFinder. The server stores a definition with qualified names, and
+// shows it only to a user with SHOW VIEW.
+func (s *Source) ViewsOf(ctx context.Context, tables map[string]string) ([]string, error) {
+	return s.findNames(ctx, slices.Sorted(maps.Keys(tables)), func(c *server.Session, name string) (bool, error) {
+		definitions, err := server.Query[string](ctx, c, "looking up the view "+name,
+			"SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+catalog.Where(name))
+
+		table := strings.ToLower(server.QuoteTable(source.SplitName(tables[name])))
+		readsTable := func(sql string) bool { return sql == "" || strings.Contains(strings.ToLower(sql), table) }
+		return slices.ContainsFunc(definitions, readsTable), err
+	})
 }
 
-func (s *Source) findNames(ctx context.Context, names []string, isWanted func(*catalog.Table) bool) (used []string, _ error) {
+func (s *Source) findNames(ctx context.Context, names []string, isWanted func(*server.Session, string) (bool, error)) (found []string, _ error) {
 	c, err := s.dialer.Connect(ctx)
 	if err != nil {
 		return nil, s.dialer.WithPipelineName(err)
@@ -24,13 +40,13 @@ func (s *Source) findNames(ctx context.Context, names []string, isWanted func(*c
 	defer c.Close()
 
 	for _, name := range names {
-		t, err := catalog.Find(ctx, c, name)
+		wanted, err := isWanted(c, name)
 		if err != nil {
 			return nil, s.dialer.WithPipelineName(err)
 		}
-		if t != nil && isWanted(t) {
-			used = append(used, name)
+		if wanted {
+			found = append(found, name)
 		}
 	}
-	return used, nil
+	return found, nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -126,7 +125,7 @@ func (w *watcher) reviseFormerNames(ctx context.Context, renames source.Renames)
 
 // wantedFormerNames returns those of the candidates under which their tables must be published.
 func (w *watcher) wantedFormerNames(ctx context.Context, renames source.Renames, candidates map[string]string) (map[string]string, error) {
-	views, err := w.cfg.Catalog.ViewsAmong(ctx, slices.Sorted(maps.Keys(candidates)))
+	views, err := w.cfg.Catalog.ViewsOf(ctx, candidates)
 	if err != nil {
 		return nil, err
 	}

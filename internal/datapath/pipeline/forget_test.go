@@ -129,6 +129,7 @@ func TestStatus_ForgetsCountersOnceTheyStandStill(t *testing.T) {
 		countersAfterForgetting := func(tables, topics map[string]bool) int {
 			status.ForgetCountersExcept(tables, topics)
 			now := status.Snapshot(time.Now())
+			status.AddCounters(&now)
 			return len(now.Changes) + len(now.Published)
 		}
 

@@ -256,3 +256,9 @@ func TestLag_ForgetsChangeThatRecoveryHasSkipped(t *testing.T) {
 		event{kind: write, at: 40 * second},
 		event{kind: loseWAL, at: 50 * second})
 }
+
+func TestRename_KeepsNoFormerNameForViewOfAnotherTable(t *testing.T) {
+	mustPass(t, setup{}, oneSync,
+		event{kind: swap, at: 2 * second},
+		event{kind: rename, at: 3 * second, choice: leavesView | losesRule})
+}

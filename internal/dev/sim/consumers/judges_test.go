@@ -170,7 +170,10 @@ func (w *world) judgeFailedRestore(table string) {
 
 // judgeRequestForRebuild allows the status to ask for a rebuild only in the cases of the manual.
 func (w *world) judgeRequestForRebuild(r *reader, loss *api.ExpiredConsumer) {
-	losses := w.struck[rename] // it ends a rebuild of the old name
+	losses := w.struck[rename] + w.struck[swap] // they end a rebuild of the old table
+	if r.kind != library {
+		losses += w.struck[drop] // it reads no rebuild until it skips that table's messages
+	}
 	for kind, count := range w.struck {
 		if describe(kind).losesMessages {
 			losses += count
@@ -241,7 +244,7 @@ func (w *world) judgeCost(status *api.Status) {
 	// A pipeline retries for a minute before it recovers from lost WAL, and each leader starts
 	// over.
 	const perLoss = 20
-	losses, kills := w.struck[loseWAL]+w.struck[failRestore], w.struck[killLeader]
+	losses, kills := w.struck[loseWAL]+w.struck[failRestore], w.struck[killLeader]+len(w.operator.newRules)
 	runs := 2 + 2*(kills+w.struck[deleteTopic]+w.struck[drop]) + w.struck[lateCommit] + perLoss*(losses+min(losses, 1)*kills)
 	runs += 3*w.struck[rename] + 2*w.struck[swap]
 	runs += 4 * perLoss * w.struck[refuseTopics] // for a topic in use, it retries for up to four minutes

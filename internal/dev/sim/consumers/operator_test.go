@@ -113,11 +113,16 @@ func (w *world) rebuildAfterLoss(status *api.Status, r *reader) {
 	}
 
 	// Without offsets, only its loss shows that a reader wants the old topic of a renamed table.
-	for table := range w.renames {
-		if w.catalog.exists(table) && slices.Contains(loss.Topics, w.plan.topicOf(table)) && !w.isPublishedToFirstTopic(status, table) {
-			w.keepTopic(table)
-			return
+	// After a swap, the pipeline may not have seen the new table yet.
+	for _, table := range w.catalog.existing() {
+		if !slices.Contains(loss.Topics, w.plan.topicOf(table)) || w.isPublishedToFirstTopic(status, table) {
+			continue
 		}
+
+		if w.renames[table].to != "" {
+			w.keepTopic(table)
+		}
+		return
 	}
 
 	w.judgeRequestForRebuild(r, loss)

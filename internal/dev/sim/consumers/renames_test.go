@@ -213,6 +213,7 @@ func (w *world) deploy(name, topic string) {
 		r.names = slicesx.AppendNew(r.names, name)
 		if topic != "" {
 			r.topics = slicesx.AppendNew(r.topics, topic)
+			r.loaded = false // it is a new consumer there
 		}
 
 		if wasRunning {

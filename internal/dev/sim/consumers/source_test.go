@@ -49,8 +49,10 @@ func (s catalogSource) NamesInUse(_ context.Context, names []string) ([]string, 
 	return slicesx.Filter(names, func(name string) bool { return byName[name].id != "" || s.catalog.names.isView(name) }), nil
 }
 
-func (s catalogSource) ViewsAmong(_ context.Context, names []string) ([]string, error) {
-	return slicesx.Filter(names, s.catalog.names.isView), nil
+func (s catalogSource) ViewsOf(_ context.Context, tables map[string]string) ([]string, error) {
+	names := &s.catalog.names
+	isViewOfTable := func(name string) bool { return names.isView(name) && names.nameOf(name) == tables[name] }
+	return slicesx.Filter(slices.Collect(maps.Keys(tables)), isViewOfTable), nil
 }
 
 func (s catalogSource) PrepareFirstStart(ctx context.Context, state source.PipelineState) (source.Position, error) {

@@ -3,6 +3,7 @@ package renames
 import (
 	"context"
 	"log/slog"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -182,15 +183,18 @@ func (s renamingSource) Tables() []string {
 	return slicesx.Filter([]string{s.w.currentName(), "public.order_lines"}, s.selector.Captures)
 }
 
-func (s renamingSource) ViewsAmong(_ context.Context, names []string) ([]string, error) {
-	s.w.mu.Lock()
-	defer s.w.mu.Unlock()
-	return slicesx.Filter(names, func(name string) bool { return slices.Contains(s.w.views, name) }), nil
+func (w *world) isView(name string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Contains(w.views, name)
 }
 
-func (s renamingSource) NamesInUse(ctx context.Context, names []string) ([]string, error) {
-	views, err := s.ViewsAmong(ctx, names)
-	return append(views, slicesx.Filter(names, func(name string) bool { return name == s.w.currentName() })...), err
+func (s renamingSource) ViewsOf(_ context.Context, tables map[string]string) ([]string, error) {
+	return slicesx.Filter(slices.Collect(maps.Keys(tables)), s.w.isView), nil
+}
+
+func (s renamingSource) NamesInUse(_ context.Context, names []string) ([]string, error) {
+	return slicesx.Filter(names, func(name string) bool { return s.w.isView(name) || name == s.w.currentName() }), nil
 }
 
 func (s renamingSource) PrepareFirstStart(ctx context.Context, state source.PipelineState) (source.Position, error) {
