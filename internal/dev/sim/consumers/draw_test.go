@@ -129,7 +129,7 @@ func (p plan) allows(kinds []eventKind) bool {
 
 	switch {
 	case p.hasReader(uncommitted): // nothing shows that it has lost messages, is blocked or stranded
-		return !hasLoss && !has(drop) && !has(rename)
+		return !hasLoss && !has(drop) && !has(rename) && !has(poison)
 	case !has(drop):
 		return true
 	case p.hasReader(assigning) && !p.sharedTopic: // in a topic without tables, only members count

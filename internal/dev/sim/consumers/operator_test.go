@@ -162,27 +162,23 @@ func (w *world) skipMessageOfDroppedTable(status *api.Status, r *reader) {
 func (w *world) approveDeletes(c *api.Condition) {
 	isPrinted := func(command api.Command) bool { return strings.Contains(c.Fix, command.CommandLine()) }
 
-	for _, table := range append(slices.Clone(tableNames), linesTable) {
-		for _, name := range namesOf(table) {
-			if isPrinted(approvalOf(name)) {
-				w.forget(name)
-			}
+	for _, name := range append(allNames(), linesTable) {
+		if isPrinted(approvalOf(name)) {
+			w.forget(name)
+		}
 
-			approval := api.StartBackfill{Pipeline: pipelineName, Table: name}
-			if isPrinted(approval) && w.emptied[table].IsZero() {
-				w.operator.rebuilds++
-				w.command("backfills", approval)
-			}
+		approval := api.StartBackfill{Pipeline: pipelineName, Table: name}
+		if isPrinted(approval) && w.emptied[firstNameOf(name)].IsZero() {
+			w.operator.rebuilds++
+			w.command("backfills", approval)
 		}
 	}
 
 	// For several tables, the status prints a dry run.
 	all := approvalOf("*.*")
 	if dryRun := (api.ForgetTable{Pipeline: all.Pipeline, Table: all.Table, Truncate: true, DryRun: true}); isPrinted(dryRun) {
-		for _, table := range tableNames {
-			for _, name := range namesOf(table) {
-				w.forget(name)
-			}
+		for _, name := range allNames() {
+			w.forget(name)
 		}
 	}
 }

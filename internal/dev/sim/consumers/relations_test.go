@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -47,6 +48,8 @@ func oldCopyName(table string) string { return table + "_old" }
 
 // namesOf returns the names under which a table may be published.
 func namesOf(table string) []string { return []string{table, movedName(table), unmatchedName(table)} }
+
+func allNames() []string { return slices.Concat(slicesx.Map(tableNames, namesOf)...) }
 
 // firstNameOf returns the table that a name stands for.
 func firstNameOf(name string) string {
