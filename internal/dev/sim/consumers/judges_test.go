@@ -171,7 +171,7 @@ func (w *world) judgeFailedRestore(table string) {
 // judgeRequestForRebuild allows the status to ask for a rebuild only in the cases of the manual.
 func (w *world) judgeRequestForRebuild(r *reader, loss *api.ExpiredConsumer) {
 	losses := w.struck[rename] + w.struck[swap] // they end a rebuild of the old table
-	if w.plan.compacted { // a sweep counts as lost if a reader is away
+	if w.plan.compacted {                       // a sweep counts as lost if a reader is away
 		losses += w.struck[pause] + w.struck[crash]
 	}
 	if r.kind != library {
