@@ -1,6 +1,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"strings"
@@ -65,6 +66,7 @@ func testSimulatedDDL(t *testing.T, db *migratedDB) {
 		sql := ddl.MySQL
 		if db.flavour == "postgres" {
 			sql = ddl.Postgres
+			ddl.Gap = cmp.Or(ddl.GapOnPostgres, ddl.Gap)
 		}
 		_, err := session(sql)
 		must(t, err)

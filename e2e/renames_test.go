@@ -50,6 +50,8 @@ func testRenames(t *testing.T, db *migratedDB) {
 	run("CREATE TABLE items (id int, order_id int, PRIMARY KEY (id, order_id))")
 	if db.flavour == "postgres" { // the WAL then has the rows of skipped tables too
 		execute(t, db.adminURL, "CREATE PUBLICATION kafkasync_"+db.name+" FOR ALL TABLES WITH (publish_via_partition_root)")
+	} else { // to tell which table a view reads
+		run("GRANT SHOW VIEW ON " + db.schema + ".* TO " + db.name)
 	}
 
 	brokers, prefix := devtest.Kafka(t).Brokers(), devtest.Topic(t)

@@ -13,6 +13,9 @@ type DDL struct {
 
 	Gap   source.GapKind // of the table's one gap, unless Drops is set
 	Drops bool           // the table awaits a truncate, and has no gap
+
+	// GapOnPostgres is set if that source records another kind. The simulation records Gap.
+	GapOnPostgres source.GapKind
 }
 
 // AddTable brings a table with rows under a rule.
@@ -34,6 +37,8 @@ func SwapTable() DDL {
 		Postgres: "BEGIN; ALTER TABLE swapped RENAME TO uncaptured_old; ALTER TABLE uncaptured_copy RENAME TO swapped; COMMIT",
 		MySQL:    "RENAME TABLE swapped TO uncaptured_old, uncaptured_copy TO swapped",
 		Gap:      source.GapMissed,
+
+		GapOnPostgres: source.GapRecreated, // it never sees the copy's rename
 	}
 }
 

@@ -171,8 +171,8 @@ func (w *world) judgeFailedRestore(table string) {
 // judgeRequestForRebuild allows the status to ask for a rebuild only in the cases of the manual.
 func (w *world) judgeRequestForRebuild(r *reader, loss *api.ExpiredConsumer) {
 	losses := w.struck[rename] + w.struck[swap] // they end a rebuild of the old table
-	if w.plan.compacted {                       // a sweep counts as lost if a reader is away
-		losses += w.struck[pause] + w.struck[crash]
+	if w.plan.compacted {
+		losses += w.struck[pause] + w.struck[crash] // a sweep counts as lost if a reader is away
 	}
 	if r.kind != library {
 		losses += w.struck[drop] // it reads no rebuild until it skips that table's messages
