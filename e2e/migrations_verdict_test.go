@@ -1,11 +1,15 @@
 package e2e_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // verifyRound compares what each table's migrations have caused with what they had to cause. It
@@ -123,9 +127,18 @@ func (m *migratedTable) resentRowsProblem() (problem string) {
 	return ""
 }
 
-// requireAllIsWell shows that no migration leaves work for an operator.
+// requireAllIsWell shows that no migration leaves work for an operator, except to correct the rule
+// that names a renamed table.
 func (f *migrationFixture) requireAllIsWell() {
+	isOutdatedRule := func(c api.Condition) bool { return strings.Contains(c.What, renamedSuffix+", which had that name") }
+
 	eventually(f.t, time.Minute, func() string {
+		var status api.Status
+		encoded, _, _ := f.cluster.anyNode().command(f.t, "status", "--json")
+		if json.Unmarshal([]byte(encoded), &status) == nil && len(status.Conditions) > 0 && slicesx.All(status.Conditions, isOutdatedRule) {
+			return ""
+		}
+
 		out, errs, _ := f.cluster.anyNode().command(f.t, "status")
 		return missingText("the status", out+errs, "All is well")
 	})
