@@ -43,7 +43,7 @@ func newFixture[K comparable](t *testing.T, settings string) fixture[K] {
 	cfg := opensearch.Config{URL: devtest.OpenSearch(t).URL(), Index: strings.ToLower(devtest.Topic(t)), Settings: settings}
 	ix, err := opensearch.New[K, product](cfg)
 	must(t, err)
-	return fixture[K]{ix, t, cfg.Index, &engine.Client{URL: cfg.URL, HTTP: http.DefaultClient}}
+	return fixture[K]{ix, t, cfg.Index, &engine.Client{URL: cfg.URL, HTTP: engine.NewHTTPClient(nil)}}
 }
 
 func must(t *testing.T, err error) {
