@@ -64,7 +64,7 @@ func (t *topicEntry) advanceRebuild(s *sighting, topic string, with rebuilder, n
 
 	// The topic's tables were renamed. The status reports a group that has offsets only there, and
 	// wherever the tables are published next, all their rows are sent.
-	if len(with.tablesOf(topic)) == 0 {
+	if t.Loss != "" && len(with.tablesOf(topic)) == 0 {
 		t.clearLoss()
 	}
 
