@@ -19,11 +19,8 @@ const timeout = 30 * time.Second
 // seconds without closing the connection. By default, the kernel retransmits for about 15 minutes.
 // It does nothing for connections other than TCP, or on systems other than Linux.
 func SetTCPUserTimeout(conn net.Conn) error {
-	if secure, ok := conn.(interface{ NetConn() net.Conn }); ok {
-		conn = secure.NetConn()
-	}
-	tcp, ok := conn.(*net.TCPConn)
-	if !ok || runtime.GOOS != "linux" {
+	tcp := TCPConn(conn)
+	if tcp == nil || runtime.GOOS != "linux" {
 		return nil
 	}
 	raw, err := tcp.SyscallConn()
@@ -39,4 +36,14 @@ func SetTCPUserTimeout(conn net.Conn) error {
 		return fmt.Errorf("watching a connection: %w", err)
 	}
 	return nil
+}
+
+// TCPConn returns the TCP connection beneath TLS and other wrappers, or nil if there is none.
+func TCPConn(conn net.Conn) *net.TCPConn {
+	if wrapper, ok := conn.(interface{ NetConn() net.Conn }); ok {
+		return TCPConn(wrapper.NetConn())
+	}
+
+	tcp, _ := conn.(*net.TCPConn)
+	return tcp
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
 	"github.com/kafkasync/kafkasync/source/postgres/catalog"
+	"github.com/kafkasync/kafkasync/source/postgres/coalesce"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 	"github.com/kafkasync/kafkasync/source/postgres/slot"
 )
@@ -201,7 +202,7 @@ func (o *opener) newStream(conn *pgconn.PgConn, ct *capture.Tracker, at server.P
 
 	st := &stream{
 		pipeline: o.Pipeline, log: o.Logger, plugin: o.plugin, failover: o.failover,
-		conn: conn, decoder: decoder, skipped: ct.Skipped, monitor: m, serverVersion: ct.ServerVersion,
+		conn: conn, pacer: coalesce.NewPacer(conn.Conn()), decoder: decoder, skipped: ct.Skipped, monitor: m, serverVersion: ct.ServerVersion,
 		at: at, reported: at.LSN, reportedAt: now, receivedAt: now, opened: now, feedbackEvery: feedbackEvery,
 		isDecoding: func(ctx context.Context) (bool, error) {
 			return isWalsenderDecoding(ctx, sameServer, server.BackendPID(conn))

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/capture"
+	"github.com/kafkasync/kafkasync/source/postgres/coalesce"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
@@ -45,6 +46,7 @@ type stream struct {
 
 	conn     *pgconn.PgConn
 	wire     *messageReader
+	pacer    *coalesce.Pacer
 	decoder  pgoutput.Decoder
 	skipped  *capture.SkippedTables
 	monitor  *monitor
@@ -294,6 +296,11 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 		return nil
 	}
 
+	if resumeAt := s.pacer.ResumeAt(s.wire.total, s.hasBacklog()); !resumeAt.IsZero() {
+		pauseUntil(timex.EarlierKnown(resumeAt, until), busy)
+		return nil
+	}
+
 	s.logLargeMessage(ctx)
 	err := s.wire.fillBuffer()
 	switch {
@@ -305,6 +312,14 @@ func (s *stream) receiveIntoBuffer(ctx context.Context, stop, busy <-chan struct
 		return s.requireDecoding(ctx)
 	}
 	return nil
+}
+
+// pauseUntil waits for some milliseconds, or until the caller of Next can use the batch.
+func pauseUntil(end time.Time, busy <-chan struct{}) {
+	select {
+	case <-busy:
+	case <-time.After(time.Until(end)):
+	}
 }
 
 // resetServerSilenceTimer records that the server has sent something.

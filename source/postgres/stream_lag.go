@@ -44,6 +44,15 @@ func (s *stream) unreadBytes() int64 {
 	return s.monitor.lagBytes(pglogrepl.LSN(end)) + int64(s.openTxUnreadBytes.Load())
 }
 
+// hasBacklog reports whether the server has so much left to send that throughput matters more than
+// latency. Unlike the lag, it ignores what is received, but held back from the position.
+func (s *stream) hasBacklog() bool {
+	const minBacklogBytes = 1 << 20
+
+	received := max(s.decoder.End, pglogrepl.LSN(s.openTxEnd.Load()))
+	return s.monitor.lagBytes(received)+int64(s.openTxUnreadBytes.Load()) >= minBacklogBytes
+}
+
 // ClockOffset implements source.ClockReporter.
 func (s *stream) ClockOffset() time.Duration { return s.monitor.clock.Offset() }
 

@@ -30,8 +30,9 @@ const maxFrame = 1 << 30
 type messageReader struct {
 	r        io.Reader
 	buf      []byte
-	from, to int // buf[from:to] is not read yet
-	left     int // bytes left of the message that Read is returning
+	from, to int   // buf[from:to] is not read yet
+	left     int   // bytes left of the message that Read is returning
+	total    int64 // bytes read from r
 }
 
 // newFrontend is the BuildFrontend hook that makes pgx read the connection through mr. It resets mr,
@@ -128,6 +129,7 @@ func (mr *messageReader) fillBuffer() error {
 
 	n, err := mr.r.Read(mr.buf[mr.to:])
 	mr.to += n
+	mr.total += int64(n)
 	if n > 0 {
 		return nil // any error recurs on the next read
 	}

@@ -94,6 +94,9 @@ func (a *tlsAttempt) Read(p []byte) (int, error) {
 	return n, err
 }
 
+// NetConn lets peer.TCPConn find the socket.
+func (a *tlsAttempt) NetConn() net.Conn { return a.Conn }
+
 func (a *tlsAttempt) Close() error {
 	if a.declined {
 		return nil
