@@ -85,3 +85,9 @@ type Progress struct {
 	Total int64         // estimated number of rows of the table; -1 if that is not known
 	Took  time.Duration // time to fetch the rows, excluding the preceding catalog queries
 }
+
+// Sizer is a source that has estimates of its tables' sizes.
+type Sizer interface {
+	// TablesLargerThan returns those of the tables that have more rows, by the server's statistics.
+	TablesLargerThan(ctx context.Context, tables []string, rows int64) ([]string, error)
+}

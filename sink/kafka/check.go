@@ -35,6 +35,7 @@ type Topic struct {
 	Delay      time.Duration // the longest delay of its rules; 0 if none
 	Tombstones bool
 	Truncates  bool
+	Small      bool // see Options.FindSmall
 	// Pipelines lists the pipelines in the config file. Check warns if any other pipeline has
 	// written to the topic. Pipelines is nil if other pipelines are allowed to share the topic.
 	Pipelines []string
@@ -43,7 +44,12 @@ type Topic struct {
 // Check examines Kafka and the topics without changing them. The ids of its findings begin with K.
 func Check(ctx context.Context, cfg Config, topics []Topic, groups ...GroupFamily) []kafkasync.Finding {
 	withTombstones := slicesx.Filter(topics, func(t Topic) bool { return t.Tombstones })
-	s, err := Open(ctx, cfg, Options{WithTombstones: func() []Topic { return withTombstones }})
+	small := topicNames(slicesx.Filter(topics, func(t Topic) bool { return t.Small }))
+
+	s, err := Open(ctx, cfg, Options{
+		WithTombstones: func() []Topic { return withTombstones },
+		FindSmall:      func(context.Context, []string) ([]string, error) { return small, nil },
+	})
 	if err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf(finding.Brokers, err)}
 	}
@@ -139,6 +145,7 @@ func (a *topicAdmin) checkTopics(ctx context.Context, topics []Topic, brokers in
 	bounded, cancel := context.WithTimeout(ctx, 3*checkTimeout)
 	defer cancel()
 	described := a.describeTopics(bounded, topicNames(topics))
+	_ = a.partitions.learn(ctx, topicNames(topics)) // that of Check cannot fail
 
 	var existing, missing []string
 	for i, d := range described {
@@ -168,7 +175,7 @@ func (a *topicAdmin) checkTopics(ctx context.Context, topics []Topic, brokers in
 			findings = append(findings, f)
 		}
 	}
-	return append(findings, a.checkTotalPartitions(len(missing), brokers)...)
+	return append(findings, a.checkTotalPartitions(missing, brokers)...)
 }
 
 func (a *topicAdmin) checkTopic(
@@ -230,7 +237,7 @@ func (a *topicAdmin) checkMissingTopic(t Topic, missing error) []kafkasync.Findi
 
 	findings := []kafkasync.Finding{finding.OK(finding.TopicAccess,
 		fmt.Sprintf("the topic %s does not exist yet and will be created with %s",
-			t.Name, human.PluralizeWithoutCommas(a.cfg.partitions(), "partition")))}
+			t.Name, human.PluralizeWithoutCommas(a.partitions.of(t.Name), "partition")))}
 
 	if short := a.checkRetentionTime(t, a.topicSpec(t.Name, a.cfg.defaultTopicSettings(t)).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
@@ -257,12 +264,16 @@ const maxReplicas = 1000
 
 // checkTotalPartitions adds up the partitions of the topics that will be created. Hosted Kafka
 // services limit the total, which a dry run per topic does not reveal.
-func (a *topicAdmin) checkTotalPartitions(missing, brokers int) []kafkasync.Finding {
-	if missing < 2 {
+func (a *topicAdmin) checkTotalPartitions(missing []string, brokers int) []kafkasync.Finding {
+	if len(missing) < 2 {
 		return nil
 	}
 
-	partitions := missing * a.cfg.partitions()
+	partitions := 0
+	for _, name := range missing {
+		partitions += a.partitions.of(name)
+	}
+
 	replicas := a.cfg.Topics.Replication
 	if replicas <= 0 {
 		replicas = min(rdkafka.SafeReplicas, brokers) // also the usual default of hosted brokers
@@ -271,7 +282,7 @@ func (a *topicAdmin) checkTotalPartitions(missing, brokers int) []kafkasync.Find
 	found := finding.OK(finding.TopicPartitions,
 		fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
 			"that is %d partition replicas on every broker",
-			missing, partitions, human.PluralizeWithoutCommas(replicas, "replica"), partitions*replicas/brokers))
+			len(missing), partitions, human.PluralizeWithoutCommas(replicas, "replica"), partitions*replicas/brokers))
 
 	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -14,9 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/sink/kafka/wide"
 )
-
-// DefaultPartitions is the number of partitions of the topics that kafkasync creates.
-const DefaultPartitions = 12
 
 // Config holds the settings in the `kafka` section of the config file.
 type Config struct {
@@ -58,7 +54,7 @@ func (c *Config) ShareOIDCTokens() {
 // Topics says how topics are created.
 type Topics struct {
 	Create      bool              // create missing topics; if false, the pipeline waits for them
-	Partitions  int               // for new topics; 0 means DefaultPartitions
+	Partitions  int               // for new topics; 0 means DefaultPartitions or SmallPartitions
 	Replication int               // for new topics; -1: the broker's default; 0: three if possible
 	Config      map[string]string // extra settings for new topics
 	Delay       time.Duration     // the longest configured delay, added to new topics' retention
@@ -136,8 +132,6 @@ func (c Config) kafkaCLICommand(tool string) string {
 func (c Config) formatGrantACLCommand(rights string) string {
 	return rdkafka.FormatACLGrantCommand(c.Brokers, c.Properties, rights)
 }
-
-func (c Config) partitions() int { return cmp.Or(c.Topics.Partitions, DefaultPartitions) }
 
 // producerProperties returns librdkafka's properties for a sink with at most inFlight bytes in
 // flight.

@@ -26,6 +26,7 @@ type topicAdmin struct {
 	log *slog.Logger
 	// withTombstones is that of Options.
 	withTombstones func() []Topic
+	partitions     *partitionChooser
 }
 
 // needsByTopic returns what the rules require of the topics with tombstones. The zero Topic
@@ -172,7 +173,7 @@ func (a *topicAdmin) topicSpec(name string, given map[string]string) ck.TopicSpe
 	maps.Copy(settings, a.cfg.Topics.Config)
 	return ck.TopicSpecification{
 		Topic:             name,
-		NumPartitions:     a.cfg.partitions(),
+		NumPartitions:     a.partitions.of(name),
 		ReplicationFactor: a.cfg.Topics.Replication,
 		Config:            settings,
 	}
@@ -185,7 +186,7 @@ const maxCreatedTopics, maxCreatedPartitions = 100, 5000
 // tryCreate creates topics with the given defaults, and returns the error of each one that fails.
 func (a *topicAdmin) tryCreate(ctx context.Context, names []string, given map[string]string, dryRun bool) map[string]error {
 	failed := map[string]error{}
-	for some := range slices.Chunk(names, min(max(1, maxCreatedPartitions/a.cfg.partitions()), maxCreatedTopics)) {
+	for some := range slices.Chunk(names, min(max(1, maxCreatedPartitions/a.partitions.most()), maxCreatedTopics)) {
 		specs := slicesx.Map(some, func(name string) ck.TopicSpecification { return a.topicSpec(name, given) })
 		maps.Copy(failed, a.CreateReplicatedTopics(ctx, specs, dryRun))
 	}
@@ -201,7 +202,7 @@ func (a *topicAdmin) formatCreateTopicCommand(name string) string {
 	}
 
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s --create %s --partitions %d", a.cfg.kafkaCLICommand("kafka-topics.sh"), quote.Flag("--topic", name), a.cfg.partitions())
+	fmt.Fprintf(&b, "%s --create %s --partitions %d", a.cfg.kafkaCLICommand("kafka-topics.sh"), quote.Flag("--topic", name), spec.NumPartitions)
 	if spec.ReplicationFactor > 0 {
 		fmt.Fprintf(&b, " --replication-factor %d", spec.ReplicationFactor)
 	}

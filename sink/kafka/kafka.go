@@ -55,6 +55,8 @@ type Options struct {
 	Health *Health
 	// WithTombstones, if set, returns the topics that get tombstones, and so are created compacted.
 	WithTombstones func() []Topic
+	// FindSmall, if set, returns those of some missing topics that need only SmallPartitions.
+	FindSmall func(ctx context.Context, topics []string) ([]string, error)
 }
 
 // Sink publishes to Kafka. It is not safe for concurrent use.
@@ -120,6 +122,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 		return nil, err
 	}
 
+	partitions := &partitionChooser{configured: cfg.Topics.Partitions, findSmall: opts.FindSmall}
 	s := &Sink{
 		cfg:              cfg,
 		log:              opts.Logger,
@@ -127,7 +130,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 		appended:         opts.Appended,
 		maxInFlightBytes: opts.InFlight,
 		producer:         producer,
-		admin:            &topicAdmin{admin, cfg, opts.Logger, opts.WithTombstones},
+		admin:            &topicAdmin{admin, cfg, opts.Logger, opts.WithTombstones, partitions},
 		files:            files,
 		window:           newInFlightWindow(),
 		watcherDone:      make(chan struct{}),

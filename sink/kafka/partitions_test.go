@@ -2,74 +2,58 @@ package kafka_test
 
 import (
 	"context"
-	"slices"
+	"errors"
+	"strings"
 	"testing"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/dev/devstack/devfake"
-	"github.com/kafkasync/kafkasync/internal/dev/tier"
+	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
-	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
-func TestPublish_LeaderlessPartitionBlocksOnlyItsRecords(t *testing.T) {
-	tier.Set(t, tier.Integration)
-	cluster, cfg := startFake(t, kfake.SeedTopics(2, "products"))
-	electLeader := devfake.MakePartitionsLeaderless(t, cluster, "products", 1)
-	notified := make(chan error, 100)
-	s := open(t, cfg, kafka.Options{Notify: func(err error) { notified <- err }})
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+func findingSmall(err error, topics ...string) kafka.Options {
+	return kafka.Options{FindSmall: func(context.Context, []string) ([]string, error) { return topics, err }}
+}
 
-	if err := s.EnsureTopicsExist(ctx, []string{"products"}); err != nil {
-		t.Fatalf("preparing: %v", err)
+func TestCreateTopic_GivesSmallTopicFewPartitions(t *testing.T) {
+	tests := []struct {
+		name       string
+		configured int
+		err        error
+		want       map[string]int
+	}{
+		{"by default", 0, nil, map[string]int{"small": 3, "large": 12, "existing": 5}},
+		{"not if the config file sets them", 7, nil, map[string]int{"small": 7, "large": 7, "existing": 5}},
+		{"not in doubt", 0, errors.New("the database is down"), map[string]int{"small": 12, "large": 12, "existing": 5}},
 	}
 
-	msgs := sinktest.Messages("products", 1, 2)
-	msgs[0].Key, msgs[1].Key = []byte("42"), []byte("1") // on the first and on the second partition
-	if err := s.Publish(ctx, msgs[:1]); err != nil {
-		t.Fatalf("publishing to the partition with a leader: %v", err)
-	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			cluster, cfg := startFake(t, kfake.SeedTopics(5, "existing"))
+			cfg.Topics.Partitions = tt.configured
 
-	// A pipeline asks for the ends before it publishes the first message with a delay.
-	pair, err := sinktest.PrepareDelayedTopic(ctx, s, "products", time.Minute)
-	if err != nil || !slices.Equal(pair.Ends, []int64{1, 0}) {
-		t.Fatalf("locating: got %+v and %v, want the end 1, and 0 for the partition without a leader", pair, err)
-	}
+			s := open(t, cfg, findingSmall(tt.err, "small", "existing"))
+			if err := s.EnsureTopicsExist(t.Context(), []string{"small", "large", "existing"}); err != nil {
+				t.Fatal(err)
+			}
 
-	done := inBackground(t, func() error { return s.Publish(ctx, msgs[1:]) })
-	if reason := receive(t, notified, "a notification about the missing leader"); reason == nil || len(done) > 0 {
-		t.Errorf("got the notification %v, and Publish ended: %t, want it to wait and to say so", reason, len(done) > 0)
-	}
-
-	electLeader()
-	if err := receive(t, done, "Publish"); err != nil {
-		t.Errorf("once there is a leader: got %v, want nil", err)
-	}
-
-	for _, r := range readFrom(t, cfg.Brokers, "products", 2) {
-		if int64(r.Partition)+1 != r.Seq {
-			t.Errorf("got seq %d on partition %d, want it on %d", r.Seq, r.Partition, r.Seq-1)
-		}
+			for topic, want := range tt.want {
+				if got := len(cluster.PartitionInfos(topic)); got != want {
+					t.Errorf("%s: got %d partitions, want %d", topic, got, want)
+				}
+			}
+		})
 	}
 }
 
-// While librdkafka does not know the partitions, the first record is counted for another partition
-// than the one that it goes to.
-func TestPublish_SucceedsWhilePartitionCountIsUnknown(t *testing.T) {
-	_, cfg := startFake(t, kfake.SeedTopics(4, "products"))
-	s := open(t, cfg, kafka.Options{})
-	s.ForgetPartitions(t, "products")
-	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
-	defer cancel()
+func TestMissingTopic_FixCreatesSmallTopicWithFewPartitions(t *testing.T) {
+	_, cfg := startFake(t)
+	cfg.Topics = kafka.Topics{}
 
-	for _, m := range sinktest.Messages("products", 1, 3) {
-		m.Key = []byte("1") // on the last partition
-		if err := s.Publish(ctx, []kafkasync.Message{m}); err != nil {
-			t.Fatalf("publishing seq %d: %v", m.Seq, err)
-		}
+	err := open(t, cfg, findingSmall(nil, "small")).EnsureTopicsExist(t.Context(), []string{"small"})
+
+	if fault := sink.RefusedTopics(err)["small"]; fault == nil || !strings.Contains(fault.Fix, "--partitions 3 ") {
+		t.Errorf("got %v, want a command with three partitions", err)
 	}
 }

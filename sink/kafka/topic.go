@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -109,17 +110,15 @@ func (s *Sink) unopenedTopics(msgs []kafkasync.Message) (names []string) {
 // topics that cannot be used, which may be none.
 func (s *Sink) ensureTopics(ctx context.Context, names []string) (map[string]*kafkasync.Fault, error) {
 	refused := map[string]*kafkasync.Fault{}
-	var missing []string
+	missing := map[string]error{}
 	err := s.retry(ctx, func(ctx context.Context) error {
 		clear(refused)
-		missing = missing[:0]
+		clear(missing)
 
 		for i, d := range s.admin.describeTopics(ctx, names) {
 			switch name := names[i]; {
-			case isUnknownTopic(d.err) && s.cfg.Topics.Create:
-				missing = append(missing, name)
 			case isUnknownTopic(d.err):
-				refused[name] = s.admin.missingTopicFault(name, d.err)
+				missing[name] = d.err
 			case isTransient(d.err):
 				return d.err
 			case d.err != nil:
@@ -132,8 +131,20 @@ func (s *Sink) ensureTopics(ctx context.Context, names []string) (map[string]*ka
 		return refused, err
 	}
 
+	names = slices.Sorted(maps.Keys(missing))
+	if err := s.admin.partitions.learn(ctx, names); err != nil {
+		s.log.WarnContext(ctx, "the tables' sizes are unknown, so their new topics get the partitions of large tables", "err", err)
+	}
+
+	if !s.cfg.Topics.Create {
+		for name, why := range missing {
+			refused[name] = s.admin.missingTopicFault(name, why)
+		}
+		return refused, nil
+	}
+
 	err = s.retry(ctx, func(ctx context.Context) error {
-		failed, err := s.admin.createMissingTopics(ctx, missing)
+		failed, err := s.admin.createMissingTopics(ctx, names)
 		for name, why := range failed {
 			refused[name] = s.admin.refusedTopicFault(name, why)
 		}

@@ -32,6 +32,18 @@ func (s *Source) ViewsOf(ctx context.Context, tables map[string]string) ([]strin
 	})
 }
 
+// TablesLargerThan implements source.Sizer.
+func (s *Source) TablesLargerThan(ctx context.Context, tables []string, rows int64) ([]string, error) {
+	c, err := s.dialer.Connect(ctx)
+	if err != nil {
+		return nil, s.dialer.WithPipelineName(err)
+	}
+	defer c.Close()
+
+	larger, err := catalog.LargerThan(ctx, c, tables, rows)
+	return larger, s.dialer.WithPipelineName(err)
+}
+
 func (s *Source) findNames(ctx context.Context, names []string, isWanted func(*server.Session, string) (bool, error)) (found []string, _ error) {
 	c, err := s.dialer.Connect(ctx)
 	if err != nil {

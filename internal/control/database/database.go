@@ -21,6 +21,7 @@ type Source interface {
 	source.Describer
 	source.NameChecker
 	source.ViewFinder
+	source.Sizer
 	source.Server
 	// NewLoader returns a loader of store documents. checkpoint returns the pipeline's position,
 	// which determines the database server that the loader reads from.

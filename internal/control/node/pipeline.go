@@ -66,6 +66,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 
 	producers := kafka.Options{Logger: log, Appended: n.clock.ObserveBrokerTime, Health: &kafka.Health{}}
 	producers.WithTombstones = func() []kafka.Topic { return topicsWithTombstones(router, source.Tables()) }
+	producers.FindSmall = newSmallTopicFinder(router, source)
 	neighbors := topicNeighbors{node: n, pipeline: p.Name, router: router}
 	outlet := &atomic.Pointer[pipeline.BackfillPublisher]{}
 

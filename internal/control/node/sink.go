@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -34,6 +35,15 @@ func topicsWithTombstones(router *route.Router, captured []string) []kafka.Topic
 	return slicesx.Map(router.TopicsWithTombstones(captured), func(t route.Topic) kafka.Topic {
 		return kafka.Topic{Name: t.Name, Tombstones: true, Truncates: t.Truncates}
 	})
+}
+
+// newSmallTopicFinder implements kafka.Options.FindSmall.
+func newSmallTopicFinder(router *route.Router, db database.Source) func(context.Context, []string) ([]string, error) {
+	return func(ctx context.Context, names []string) ([]string, error) {
+		wanted := slicesx.Set(names)
+		topics := slicesx.Filter(router.TopicOfEachTable(db.Tables()), func(t route.Topic) bool { return wanted[t.Name] })
+		return database.SmallTopics(ctx, db, topics)
+	}
 }
 
 // Close closes the sink, which also ends any wait for Kafka. It sets a flag first, so that the end

@@ -59,7 +59,8 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		for _, problem := range splitErrors(err) {
 			findings = append(findings, Finding{Finding: kafkasync.FindingOf(finding.TopicAccess, problem), Pipeline: p.Name})
 		}
-		wanted.add(p.Name, found)
+		small, _ := database.SmallTopicsOf(ctx, cfg, p, router, found) // checkSource reports an unreachable database
+		wanted.add(p.Name, found, slicesx.Set(small))
 	}
 
 	ofKafka := inPipeline("", append(wanted.sharedTopicWarnings(cfg), checkKafka(ctx, cfg, wanted.all, running)...))

@@ -128,14 +128,14 @@ type topicCollector struct {
 	pipelines []string // all configured pipelines
 }
 
-func (t *topicCollector) add(pipeline string, found []route.Topic) {
+func (t *topicCollector) add(pipeline string, found []route.Topic, small map[string]bool) {
 	t.by = append(t.by, route.PipelineTopics{Pipeline: pipeline, Topics: found})
 	for _, f := range found {
 		i, known := t.at[f.Name]
 		if !known {
 			i = len(t.all)
 			t.at[f.Name] = i
-			t.all = append(t.all, kafka.Topic{Name: f.Name})
+			t.all = append(t.all, kafka.Topic{Name: f.Name, Small: small[f.Name]})
 		}
 
 		if !f.Shared {

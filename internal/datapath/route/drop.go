@@ -31,6 +31,7 @@ func (r *Router) TopicOf(table string) (Topic, bool) {
 		Tombstones: rule.Tombstones,
 		Truncates:  rule.Truncate == SendTruncate,
 		Named:      rule.fixedTopic,
+		OfWildcard: !rule.match.isLiteral(),
 		Shared:     rule.Shared,
 	}, err == nil
 }

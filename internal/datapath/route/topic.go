@@ -20,6 +20,7 @@ type Topic struct {
 	Tombstones bool
 	Truncates  bool
 	Named      bool // the rules name it explicitly, so tables may share it
+	OfWildcard bool // the rule of its first table has a wildcard
 	Shared     bool // all its rules allow other pipelines on it: see Rule.Shared
 }
 
@@ -79,7 +80,7 @@ func (r *Router) findTopics(tables []string) ([]Topic, error) {
 
 		t := found[name]
 		if t == nil {
-			t = &Topic{Name: name, Named: rule.fixedTopic, Shared: true}
+			t = &Topic{Name: name, Named: rule.fixedTopic, OfWildcard: !rule.match.isLiteral(), Shared: true}
 			found[name] = t
 		}
 

@@ -3,7 +3,9 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
@@ -78,6 +80,28 @@ func CapturedNames(ctx context.Context, c *server.Session, selector source.Selec
 	rows, err := server.Query[tableName](ctx, c, "listing the tables",
 		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
 	return slicesx.Filter(slicesx.Map(rows, tableName.full), selector.Captures), err
+}
+
+// LargerThan returns those of the tables that have more estimated rows. It asks about one schema at
+// a time, so that the server opens no other tables.
+func LargerThan(ctx context.Context, c *server.Session, tables []string, rows int64) (larger []string, _ error) {
+	quotedBySchema := map[string][]string{}
+	for _, table := range tables {
+		schema, name := source.SplitName(table)
+		quotedBySchema[schema] = append(quotedBySchema[schema], server.QuoteText(name))
+	}
+
+	for schema, names := range quotedBySchema {
+		sql := fmt.Sprintf("SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES "+
+			"WHERE TABLE_SCHEMA = %s AND TABLE_NAME IN (%s) AND TABLE_ROWS > %d", server.QuoteText(schema), strings.Join(names, ", "), rows)
+
+		found, err := server.Query[tableName](ctx, c, "estimating the number of rows", sql)
+		if err != nil {
+			return nil, err
+		}
+		larger = append(larger, slicesx.Map(found, tableName.full)...)
+	}
+	return larger, nil
 }
 
 // FullNames returns the names of some tables.
