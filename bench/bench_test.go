@@ -171,6 +171,7 @@ func TestBench_RunsEndToEnd(t *testing.T) {
 			"-rest 0 -only large -large 3000",
 			[]string{"| the initial load | ", "| a category with a third of the products is renamed | "},
 		},
+		{"load", "-rest 0 -only load -large 3000 -rounds 2", []string{"| a plain script | ", "| the initial load | "}},
 		{
 			"large on mariadb",
 			"-rest 0 -source mariadb -only large -large 3000 -large-cases query,script,kill",

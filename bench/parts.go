@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/bench/busy"
 	"github.com/kafkasync/kafkasync/bench/cluster"
 	"github.com/kafkasync/kafkasync/bench/destination"
+	"github.com/kafkasync/kafkasync/bench/large"
 	"github.com/kafkasync/kafkasync/bench/overtake"
 	"github.com/kafkasync/kafkasync/bench/program"
 	"github.com/kafkasync/kafkasync/bench/rig"
@@ -85,6 +86,7 @@ func (o *options) parts() []part {
 		{name: "reindex", benchmark: busy.Reindex{Options: &o.busy}, possible: hasShop, needsEngine: true},
 		{name: "replica", benchmark: busy.ReplicaLoads{Options: &o.busy}, possible: hasShop && o.busy.Lasts > 0, needsEngine: true, when: ifNamed},
 		{name: "large", benchmark: &o.large, possible: o.large.Products > 0 && o.Products > 0, needsEngine: true},
+		{name: "load", benchmark: large.Load{Events: &o.large}, possible: o.large.Products > 0, needsEngine: true, when: ifAlone},
 		{name: "busy", benchmark: busy.Cases{Options: &o.busy}, possible: hasShop && o.busy.Lasts > 0, needsEngine: true},
 	}
 }

@@ -53,7 +53,7 @@ func (p *Partition) Validate() error {
 // Measure attaches one partition for each of two roles.
 func (p *Partition) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	db := r.DB.(*database.Postgres)
-	if err := errors.Join(r.Admin.CreateTopic(ctx, name), p.createTable(ctx, db)); err != nil {
+	if err := errors.Join(r.Admin.CreateTopics(ctx, name), p.createTable(ctx, db)); err != nil {
 		return "", err
 	}
 

@@ -63,7 +63,7 @@ func (c *Cases) Measure(ctx context.Context, r *rig.Rig) (_ string, err error) {
 
 	t := &trial{Cases: c, rig: r, db: db}
 	r.Progressf("filling a table with %d children", c.Rows)
-	if err := errors.Join(t.fill(ctx), r.Admin.CreateTopic(ctx, topic)); err != nil {
+	if err := errors.Join(t.fill(ctx), r.Admin.CreateTopics(ctx, topic)); err != nil {
 		return "", err
 	}
 

@@ -73,8 +73,10 @@ type deployment struct {
 	admin rig.Admin
 	db    database.Server
 
-	topics []string // of the tables t1, t2, ...
-	lastID int      // no two rows have the same ID
+	tables      int
+	topics      []string // of the tables t1, t2, ...
+	topicPrefix string
+	lastID      int // no two rows have the same ID
 }
 
 // deploy starts the servers, and returns the report of measure.
@@ -85,9 +87,13 @@ func (o *Options) deploy(
 
 	r.Progressf("starting three brokers")
 	d.kafka, err = devstack.StartKafkaCluster(ctx, devstack.KafkaConfig{
-		Heap:     "1g",
-		Java:     []string{"-XX:+UseParallelGC"},
-		Settings: map[string]string{"log.message.timestamp.type": "LogAppendTime", "broker.session.timeout.ms": "30000"},
+		Heap: "1g",
+		Java: []string{"-XX:+UseParallelGC"},
+		Settings: map[string]string{
+			"log.message.timestamp.type":  "LogAppendTime",
+			"broker.session.timeout.ms":   "30000",
+			"log.segment.delete.delay.ms": "100", // or deleted topics would be removed during a later case
+		},
 	})
 	if err != nil {
 		return "", err
@@ -123,19 +129,36 @@ func (d *deployment) brokers() []string {
 	return d.plainBrokers()
 }
 
-// addTables creates tables and their topics until there are n. Both connectors use the same topics.
+// addTables creates tables until there are n.
 func (d *deployment) addTables(ctx context.Context, n int) error {
-	for len(d.topics) < n {
-		table := fmt.Sprint("t", len(d.topics)+1)
-		if err := d.db.Exec(ctx, "CREATE TABLE "+table+" (id bigint PRIMARY KEY, name text)"); err != nil {
+	for d.tables < n {
+		d.tables++
+		if err := d.db.Exec(ctx, fmt.Sprintf("CREATE TABLE t%d (id bigint PRIMARY KEY, name text)", d.tables)); err != nil {
 			return err
 		}
-
-		topic := "debezium." + d.db.Labels().Schema + table
-		if err := d.admin.CreateTopic(ctx, topic); err != nil {
-			return err
-		}
-		d.topics = append(d.topics, topic)
 	}
 	return nil
+}
+
+// useTopics gives each table a topic with that many partitions. Other topics are deleted, because
+// even idle partitions slow down the brokers.
+func (d *deployment) useTopics(ctx context.Context, partitions int32) error {
+	if len(d.topics) == d.tables && d.admin.Partitions == partitions {
+		return nil
+	}
+
+	if len(d.topics) > 0 {
+		if err := d.admin.DeleteTopics(ctx, d.topics...); err != nil {
+			return err
+		}
+	}
+
+	d.admin.Partitions = partitions
+	d.topicPrefix = fmt.Sprint("from", d.lastID)
+	d.topics = nil
+	for n := range d.tables {
+		d.topics = append(d.topics, fmt.Sprintf("%s.%st%d", d.topicPrefix, d.db.Labels().Schema, n+1))
+	}
+
+	return d.admin.CreateTopics(ctx, d.topics...)
 }

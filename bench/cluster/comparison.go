@@ -27,7 +27,7 @@ func (c Comparison) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	return c.deploy(ctx, r, (*deployment).compare)
 }
 
-// stages returns the cases, grouped by what one start of a connector can run. Topics stay, so the
+// stages returns the cases, grouped by what one start of a connector can run. Tables stay, so the
 // most tables come last.
 func stages() [][]workload {
 	const near, far = 2 * time.Millisecond, 10 * time.Millisecond
@@ -79,7 +79,7 @@ func (d *deployment) measureStage(ctx context.Context, cases []workload, all res
 	}
 
 	names := slicesx.Filter(contenderNames(), func(name string) bool {
-		return rig.IsListed(d.contenders, name) && (name != program.Debezium || name == d.rig.Peer)
+		return rig.IsListed(d.contenders, name) && (!isPeer(name) || d.rig.Peer == program.Debezium)
 	})
 	for round := range d.rig.Rounds {
 		for i := range names {
@@ -93,11 +93,14 @@ func (d *deployment) measureStage(ctx context.Context, cases []workload, all res
 			case coldBrokers: // three JIT compilers would slow down the contender that comes first
 				warmUp *= 6
 				coldBrokers = false
-			case c.name == program.Debezium:
+			case isPeer(c.name):
 				warmUp *= 2
 			}
 
 			d.kafka.SetRoundTrip(0)
+			if err := d.useTopics(ctx, c.partitions()); err != nil {
+				return err
+			}
 			if err := d.with(ctx, c, func() error { return d.measureCases(ctx, c, warmUp, cases, all) }); err != nil {
 				return fmt.Errorf("%s with three brokers: %w", c.name, err)
 			}

@@ -18,21 +18,26 @@ import (
 	"github.com/kafkasync/kafkasync/bench/poll"
 	"github.com/kafkasync/kafkasync/bench/program"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
+	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// The names of the contenders, beside program.Debezium.
+// The names of the contenders. kafkasync and the writer have the partitions of a wildcard's topics.
 const (
 	withDelay    = "default"  // kafkasync with delay messages, in their steady state
 	withoutDelay = "no-delay" // kafkasync with delay: 0
 	withLibrary  = "library"  // the same, read through package consumer instead of franz-go
 	ownWriter    = "limit"    // no connector: the writer publishes after its COMMIT
+
+	peerWithTwelve = "debezium-12"
+	peerWithEqual  = "debezium-3"
+	peerWithOne    = "debezium-1" // the brokers' default
 )
 
 // ownPipeline is the name of kafkasync's pipeline.
 const ownPipeline = "kafkasync"
 
 func contenderNames() []string {
-	return []string{withDelay, withoutDelay, withLibrary, program.Debezium, ownWriter}
+	return []string{withDelay, withoutDelay, withLibrary, ownWriter, peerWithEqual, peerWithOne, peerWithTwelve}
 }
 
 // contender is a way to get the rows into Kafka.
@@ -44,6 +49,22 @@ type contender struct {
 	// While it runs.
 	*program.Program             // has no process for ownWriter
 	producer         *kgo.Client // only for ownWriter
+}
+
+func isPeer(contender string) bool {
+	return contender == peerWithTwelve || contender == peerWithEqual || contender == peerWithOne
+}
+
+// partitions returns the number of partitions in each of the contender's topics.
+func (c *contender) partitions() int32 {
+	switch c.name {
+	case peerWithTwelve:
+		return kafka.DefaultPartitions
+	case peerWithOne:
+		return 1
+	default:
+		return kafka.SmallPartitions
+	}
 }
 
 // with starts a contender without state, calls do once it has published a change, and ends it.
@@ -58,7 +79,7 @@ func (d *deployment) with(ctx context.Context, c *contender, do func() error) (e
 	}
 
 	pipeline := ownPipeline
-	if c.name == program.Debezium {
+	if isPeer(c.name) {
 		pipeline = program.Debezium
 		c.Program, err = d.newDebezium(ctx)
 	} else {
@@ -130,7 +151,7 @@ func (d *deployment) newKafkasync(ctx context.Context, c *contender) (*program.P
 			"source":   d.db.Source(database.Name),
 			"backfill": "off",
 			"tables": []program.Keys{
-				{"match": schema + "t*", "topic": "debezium." + schema + "{table}", "shared": true, "delay": c.delay.String()},
+				{"match": schema + "t*", "topic": d.topicPrefix + "." + schema + "{table}", "shared": true, "delay": c.delay.String()},
 			},
 		},
 	})
@@ -156,7 +177,7 @@ func (d *deployment) newDebezium(ctx context.Context) (*program.Program, error) 
 		Tuned:  true,
 		Worker: "bootstrap.servers=" + strings.Join(d.brokers(), ","),
 		// Java's producer allocates a whole batch for each partition, out of 32 MiB.
-		Connector: "producer.override.batch.size=65536\n" + d.db.DebeziumConfig(),
+		Connector: "producer.override.batch.size=65536\ntopic.prefix=" + d.topicPrefix + "\n" + d.db.DebeziumConfig(),
 	}
 
 	if d.secure {

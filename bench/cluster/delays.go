@@ -38,6 +38,9 @@ func (d *deployment) measureDelays(ctx context.Context) (string, error) {
 	if err := d.addTables(ctx, delaysTables); err != nil {
 		return "", err
 	}
+	if err := d.useTopics(ctx, rig.Partitions); err != nil {
+		return "", err
+	}
 	d.kafka.SetRoundTrip(2 * time.Millisecond)
 
 	var text strings.Builder

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/kafkasync/kafkasync/bench/program"
 	"github.com/kafkasync/kafkasync/bench/report"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
@@ -58,27 +57,29 @@ func (rs results) median(contender string, w workload) (result, bool) {
 func (rs results) markdown(o *Options, cases []workload) string {
 	var text strings.Builder
 	fmt.Fprintf(&text, "\nThree brokers, TLS to the database, SASL_SSL to Kafka: %t. Medians of the rounds.\n", o.secure)
-	columns := fmt.Sprintf(" `delay: %s` | `delay: 0` | the same through the library | tuned Debezium | the writer publishes |\n", o.delay)
+	columns := fmt.Sprintf(" `delay: %s` | `delay: 0` | the same through the library | the writer publishes | "+
+		"tuned Debezium, 3 partitions | 1 partition | 12 partitions |\n", o.delay)
 
 	text.WriteString("\nFrom COMMIT to the consumer, p50 / p99:\n\n")
-	text.WriteString("| case | tables | changes/s | round trip |" + columns + "|---|---|---|---|---|---|---|---|---|\n")
+	text.WriteString("| case | tables | changes/s | round trip |" + columns + strings.Repeat("|---", 4+len(contenderNames())) + "|\n")
 	for _, w := range cases {
 		fmt.Fprintf(&text, "| `%s` | %d | %.0d | %s | %s |\n", w.name, w.tables, w.rate*w.width, w.roundTrip, rs.cells(w, w.formatSpeed))
 	}
 
 	text.WriteString("\nCPU in percent of a core, and peak memory:\n\n")
-	text.WriteString("| case |" + columns + "|---|---|---|---|---|---|\n")
+	text.WriteString("| case |" + columns + strings.Repeat("|---", 1+len(contenderNames())) + "|\n")
 	for _, w := range cases {
 		fmt.Fprintf(&text, "| `%s` | %s |\n", w.name, rs.cells(w, result.formatCost))
 	}
 
 	text.WriteString("\nRatios:\n\n")
-	text.WriteString(report.Header("case", "with delay / Debezium", "without / Debezium", "with / without",
+	text.WriteString(report.Header("case", "with delay / Debezium with 3 partitions", "with 1", "with 12", "with / without delay",
 		"the same for the brokers' CPU", "library / franz-go", "with delay / the writer"))
 	for _, w := range cases {
-		fmt.Fprintf(&text, "| `%s` | %s | %s | %s | %s | %s | %s |\n", w.name,
-			rs.ratio(w, withDelay, program.Debezium, w.speedRatio),
-			rs.ratio(w, withoutDelay, program.Debezium, w.speedRatio),
+		fmt.Fprintf(&text, "| `%s` | %s | %s | %s | %s | %s | %s | %s |\n", w.name,
+			rs.ratio(w, withDelay, peerWithEqual, w.speedRatio),
+			rs.ratio(w, withDelay, peerWithOne, w.speedRatio),
+			rs.ratio(w, withDelay, peerWithTwelve, w.speedRatio),
 			rs.ratio(w, withDelay, withoutDelay, w.speedRatio),
 			rs.ratio(w, withDelay, withoutDelay, brokerCPURatio),
 			rs.ratio(w, withLibrary, withoutDelay, w.speedRatio),

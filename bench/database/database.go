@@ -52,10 +52,10 @@ type Server interface {
 	// EndSenders closes the replication connections that stopped programs have left on the server,
 	// and waits until they are gone.
 	EndSenders(ctx context.Context) error
-	// AdvanceRestartPosition tries to ensure that a restart of the pipeline Name rereads no log
+	// AdvanceRestartPosition tries to ensure that a restart of a pipeline rereads no log
 	// before target, and reports whether it succeeded. Call it once the checkpoint has reached
 	// target. Postgres needs this step, because it may start decoding before the checkpoint.
-	AdvanceRestartPosition(ctx context.Context, target Position) (bool, error)
+	AdvanceRestartPosition(ctx context.Context, pipeline string, target Position) (bool, error)
 	// RemovePipeline removes a pipeline's objects from the server.
 	RemovePipeline(ctx context.Context, pipeline string) error
 }

@@ -278,7 +278,9 @@ func (m *MySQL) EndSenders(ctx context.Context) error {
 
 // AdvanceRestartPosition always returns true, because a node starts reading exactly at its
 // checkpoint.
-func (m *MySQL) AdvanceRestartPosition(context.Context, Position) (bool, error) { return true, nil }
+func (m *MySQL) AdvanceRestartPosition(context.Context, string, Position) (bool, error) {
+	return true, nil
+}
 
 // RemovePipeline does nothing, because the server keeps nothing for a pipeline.
 func (m *MySQL) RemovePipeline(context.Context, string) error { return nil }

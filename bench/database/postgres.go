@@ -245,7 +245,7 @@ func (p *Postgres) EndSenders(context.Context) error { return nil }
 //
 // Advancing restart_lsn takes two steps. A CHECKPOINT logs the running transactions. Then a small
 // transaction gives the reader a later position to confirm.
-func (p *Postgres) AdvanceRestartPosition(ctx context.Context, target Position) (past bool, err error) {
+func (p *Postgres) AdvanceRestartPosition(ctx context.Context, pipeline string, target Position) (past bool, err error) {
 	if err := p.Exec(ctx, "CHECKPOINT"); err != nil {
 		return false, err
 	}
@@ -254,7 +254,7 @@ func (p *Postgres) AdvanceRestartPosition(ctx context.Context, target Position) 
 	}
 
 	err = p.Scan(ctx, &past, `SELECT count(*) = 1 FROM pg_replication_slots
-		WHERE slot_name = $1 AND active AND restart_lsn >= $2::pg_lsn AND confirmed_flush_lsn IS NOT NULL`, SlotName(Name), target.LSN())
+		WHERE slot_name = $1 AND active AND restart_lsn >= $2::pg_lsn AND confirmed_flush_lsn IS NOT NULL`, SlotName(pipeline), target.LSN())
 	return past, err
 }
 

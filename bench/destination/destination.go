@@ -117,7 +117,7 @@ func (t *trial) run(ctx context.Context) (err error) {
 }
 
 func (t *trial) startNode(ctx context.Context) error {
-	if err := t.Admin.CreateTopic(ctx, t.Name); err != nil {
+	if err := t.Admin.CreateTopics(ctx, t.Name); err != nil {
 		return err
 	}
 

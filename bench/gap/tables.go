@@ -80,7 +80,7 @@ func (t *tablesRun) createTables(ctx context.Context) (names []string, missed st
 
 	for i := range tables {
 		table := fmt.Sprint(name, i)
-		if err := errors.Join(t.Admin.CreateTopic(ctx, table), t.DB.Exec(ctx, fmt.Sprintf(create, table, t.rows))); err != nil {
+		if err := errors.Join(t.Admin.CreateTopics(ctx, table), t.DB.Exec(ctx, fmt.Sprintf(create, table, t.rows))); err != nil {
 			return nil, "", err
 		}
 

@@ -64,7 +64,7 @@ type Events struct {
 
 // AddFlags declares the flags.
 func (ev *Events) AddFlags(flags *flag.FlagSet) {
-	flags.IntVar(&ev.Products, "large", 1_000_000, "`documents` of the store in the part large; 0: leave this part out")
+	flags.IntVar(&ev.Products, "large", 1_000_000, "`documents` of the store in the parts large and load; 0: leave them out")
 	flags.StringVar(&ev.cases, "large-cases", "", "measure these `cases` of the part large alone, with commas between")
 }
 
@@ -114,11 +114,11 @@ func (ev *Events) Measure(ctx context.Context, r *rig.Rig) (_ string, err error)
 
 // cost is what one case has cost.
 type cost struct {
-	took                      time.Duration
-	database, engine, program time.Duration // CPU time
-	rowsRead                  int64         // of products
-	edit                      time.Duration // the median latency of an edit meanwhile; 0 without edits
-	peak                      int64         // the memory of the node and the store process so far
+	took                              time.Duration
+	database, engine, broker, program time.Duration // CPU time
+	rowsRead                          int64         // of products
+	edit                              time.Duration // the median latency of an edit meanwhile; 0 without edits
+	peak                              int64         // the memory of the node and the store process so far
 }
 
 // formatRow compares the case with earlier ones, if those were measured.

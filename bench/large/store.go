@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -34,6 +35,7 @@ type store struct {
 	session   database.Session
 	products  int
 	enginePID int
+	brokerPID int
 
 	node      *program.Kafkasync // runs from the load on; the store process is its newest
 	killedCPU time.Duration      // of the store processes that were killed
@@ -48,19 +50,10 @@ func newStore(ctx context.Context, r *rig.Rig, products int) (_ *store, err erro
 		dialect:   newDialect(r.DB),
 		products:  products,
 		enginePID: r.EnginePID,
+		brokerPID: r.Kafka.PID(),
 	}
 
-	s.node, err = r.NewKafkasync(ctx, program.Config{
-		Name:     name,
-		Pipeline: program.Keys{"source": r.DB.Source(name)},
-		Stores: []program.Keys{{
-			"name":       "search",
-			"table":      s.table,
-			"query":      s.query,
-			"opensearch": program.Keys{"url": s.URL, "index": name},
-		}},
-	})
-	if err != nil {
+	if err := s.configure(ctx, r, name, nil); err != nil {
 		return nil, err
 	}
 
@@ -78,6 +71,24 @@ func newStore(ctx context.Context, r *rig.Rig, products int) (_ *store, err erro
 		return nil, errors.Join(err, s.close(ctx))
 	}
 	return s, nil
+}
+
+// configure replaces the node with a new installation. keys are added to its pipeline.
+func (s *store) configure(ctx context.Context, r *rig.Rig, pipeline string, keys program.Keys) (err error) {
+	config := program.Config{
+		Name:     pipeline,
+		Pipeline: program.Keys{"source": r.DB.Source(name)},
+		Stores: []program.Keys{{
+			"name":       "search",
+			"table":      s.table,
+			"query":      s.query,
+			"opensearch": program.Keys{"url": s.URL, "index": s.Name},
+		}},
+	}
+	maps.Copy(config.Pipeline, keys)
+
+	s.node, err = r.NewKafkasync(ctx, config)
+	return err
 }
 
 // close leaves the database and the index to the end of their servers.
@@ -132,6 +143,7 @@ func (s *store) measure(ctx context.Context, e event) (c cost, err error) {
 		took:     took,
 		database: after.database - before.database,
 		engine:   after.engine - before.engine,
+		broker:   after.broker - before.broker,
 		program:  after.program - before.program,
 		rowsRead: s.rowsRead - rowsBefore,
 		edit:     edit,
@@ -143,6 +155,9 @@ func (s *store) measure(ctx context.Context, e event) (c cost, err error) {
 func (s *store) usage() (used cost, err error) {
 	used.database = machine.FamilyCPUTime(s.server.PID())
 	if used.engine, err = machine.CPUTime(s.enginePID); err != nil {
+		return used, err
+	}
+	if used.broker, err = machine.CPUTime(s.brokerPID); err != nil {
 		return used, err
 	}
 

@@ -95,7 +95,7 @@ func (a *application) latencies() []time.Duration {
 // measureBacklog publishes a bulk change, and then edits until the bulk change is handled. It
 // returns how long that took.
 func (a *application) measureBacklog(ctx context.Context, overtake bool) (time.Duration, error) {
-	if err := a.Admin.CreateTopic(ctx, a.topic); err != nil {
+	if err := a.Admin.CreateTopics(ctx, a.topic); err != nil {
 		return 0, err
 	}
 

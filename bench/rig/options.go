@@ -38,7 +38,7 @@ type Options struct {
 func (o *Options) AddFlags(flags *flag.FlagSet) {
 	flags.StringVar(&o.Binary, "binary", "", "measure this kafkasync `program` instead of one built now")
 	flags.StringVar(&o.Before, "before", "",
-		"measure this earlier kafkasync `program` too, in the parts commit, latency, track, stores, indexers and busy")
+		"measure this earlier kafkasync `program` too, in the parts commit, latency, sustained, track, stores, indexers and busy")
 	flags.StringVar(&o.Peer, "peer", "",
 		"measure another `program` too: debezium in the parts commit, latency, sustained and cluster, pgsync in stores and indexers")
 

@@ -88,7 +88,7 @@ func (r *Rig) startKafka(ctx context.Context) (err error) {
 	if r.Admin, err = NewAdmin(r.Kafka.Brokers()); err != nil {
 		return err
 	}
-	if err := r.Admin.CreateTopic(ctx, Topic); err != nil || r.Format == "json" {
+	if err := r.Admin.CreateTopics(ctx, Topic); err != nil || r.Format == "json" {
 		return err
 	}
 

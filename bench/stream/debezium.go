@@ -30,7 +30,7 @@ func (d debezium) start(ctx context.Context) (_ *Publisher, err error) {
 
 	table := productsTable(d.Rig)
 	p := &Publisher{Rig: d.Rig, Pipeline: program.Debezium, Topic: "debezium." + table}
-	if err := d.Admin.CreateTopic(ctx, p.Topic); err != nil {
+	if err := d.Admin.CreateTopics(ctx, p.Topic); err != nil {
 		return nil, err
 	}
 

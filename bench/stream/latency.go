@@ -34,7 +34,7 @@ func (latencies) measureTouches(ctx context.Context, r round) error {
 	if err := r.DB.Exec(ctx, "CREATE TABLE "+table+" (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL)"); err != nil {
 		return err
 	}
-	if err := r.Admin.CreateTopic(ctx, table); err != nil {
+	if err := r.Admin.CreateTopics(ctx, table); err != nil {
 		return err
 	}
 

@@ -94,8 +94,9 @@ func (p *pipeline) startCaughtUp(ctx context.Context) (*Publisher, error) {
 	return running, nil
 }
 
-// skipToLogEnd moves the start positions of all readers to the end of the WAL or binlog.
-func (p *pipeline) skipToLogEnd(ctx context.Context) error {
+// skipToLogEnd moves the start positions of all readers, and of any other pipelines, to the end of
+// the WAL or binlog.
+func (p *pipeline) skipToLogEnd(ctx context.Context, others ...*pipeline) error {
 	if err := p.DB.VacuumOrRotateLog(ctx); err != nil {
 		return err
 	}
@@ -104,9 +105,11 @@ func (p *pipeline) skipToLogEnd(ctx context.Context) error {
 		return err
 	}
 
-	err = p.run(ctx, func(running *Publisher) error { return p.awaitRestartPosition(ctx, running, target) })
-	if err != nil {
-		return fmt.Errorf("skipping to the end of the log: %w", err)
+	for _, one := range append(others, p) {
+		err = one.run(ctx, func(running *Publisher) error { return one.awaitRestartPosition(ctx, running, target) })
+		if err != nil {
+			return fmt.Errorf("skipping to the end of the log: %w", err)
+		}
 	}
 	return p.DB.DiscardOldLog(ctx)
 }
@@ -125,7 +128,7 @@ func (p *pipeline) awaitRestartPosition(ctx context.Context, running *Publisher,
 		if reached, err := p.hasReached(ctx, target); !reached {
 			return false, err
 		}
-		return p.DB.AdvanceRestartPosition(ctx, target)
+		return p.DB.AdvanceRestartPosition(ctx, p.name, target)
 	})
 }
 

@@ -44,7 +44,7 @@ func (b bareProducer) warmKafka(ctx context.Context) error {
 }
 
 func (b bareProducer) fillNewTopic(ctx context.Context, topic string) (s sample, err error) {
-	if err := b.Admin.CreateTopic(ctx, topic); err != nil {
+	if err := b.Admin.CreateTopics(ctx, topic); err != nil {
 		return s, err
 	}
 

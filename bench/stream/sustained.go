@@ -57,6 +57,10 @@ func (s *Sustained) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	earlier, err := newEarlierPipelines(ctx, r)
+	if err != nil {
+		return "", err
+	}
 	if err := (bareProducer{r}).warmKafka(ctx); err != nil {
 		return "", err
 	}
@@ -70,6 +74,7 @@ func (s *Sustained) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	for _, size := range s.sizes {
 		b := &backlog{
 			pipeline: products,
+			earlier:  earlier,
 			work:     database.Backlog{Transactions: s.changes / size, Size: size, Products: r.Rows},
 			drains:   map[string][]drain{},
 		}
@@ -84,9 +89,24 @@ func (s *Sustained) Measure(ctx context.Context, r *rig.Rig) (string, error) {
 	return text.String(), nil
 }
 
+// newEarlierPipelines returns the program of -before, if any, with a position of its own.
+func newEarlierPipelines(ctx context.Context, r *rig.Rig) ([]*pipeline, error) {
+	if r.Before == "" {
+		return nil, nil
+	}
+
+	p, err := newPipeline(ctx, r, "earlier", rig.Topic)
+	if err != nil {
+		return nil, err
+	}
+	return []*pipeline{p.earlier()}, nil
+}
+
 // backlog measures all readers on one size of transactions.
 type backlog struct {
 	*pipeline
+
+	earlier []*pipeline // see newEarlierPipelines
 
 	work database.Backlog
 	end  database.Position // of the latest backlog
@@ -110,10 +130,14 @@ type backlogReader struct {
 
 // measure writes a backlog, and lets each reader drain it. Their order rotates with the round.
 func (b *backlog) measure(ctx context.Context, round int) (err error) {
-	if err := b.skipToLogEnd(ctx); err != nil {
+	if err := b.skipToLogEnd(ctx, b.earlier...); err != nil {
 		return err
 	}
-	all := []backlogReader{{ours, b.drainWithKafkasync}}
+
+	all := []backlogReader{b.kafkasyncReader(ours, b.pipeline)}
+	for _, p := range b.earlier {
+		all = append(all, b.kafkasyncReader(rig.EarlierLabel, p))
+	}
 
 	if b.Peer == program.Debezium {
 		p, startErr := debezium{Rig: b.Rig, tuned: true, cold: true}.start(ctx)
@@ -177,17 +201,19 @@ func (b *backlog) measureReader(ctx context.Context, r backlogReader) error {
 	return nil
 }
 
-func (b *backlog) drainWithKafkasync(ctx context.Context) (d drain, err error) {
-	before, err := b.Admin.Count(ctx, b.topic)
-	if err != nil {
-		return d, err
-	}
+func (b *backlog) kafkasyncReader(name string, node *pipeline) backlogReader {
+	return backlogReader{name, func(ctx context.Context) (d drain, _ error) {
+		before, err := b.Admin.Count(ctx, node.topic)
+		if err != nil {
+			return d, err
+		}
 
-	err = b.run(ctx, func(p *Publisher) (err error) {
-		d, err = p.measureDrain(ctx, before, b.work.Changes())
-		return err
-	})
-	return d, err
+		err = node.run(ctx, func(p *Publisher) (err error) {
+			d, err = p.measureDrain(ctx, before, b.work.Changes())
+			return err
+		})
+		return d, err
+	}}
 }
 
 func (b *backlog) drainWithDebezium(ctx context.Context, p *Publisher) (drain, error) {
