@@ -20,17 +20,19 @@ const (
 	// pause must be long enough for the server to write several times smallBuffer.
 	pause = 20 * time.Millisecond
 
+	// smallBuffer must hold a whole segment, which has 64 KiB on loopback. Otherwise the server
+	// sends only when it probes the window, five times a second.
+	smallBuffer = 64 << 10
 	// Setting the buffer's size ends the kernel's tuning of it. So it is set only if the server is
 	// so near that largeBuffer, which Linux allows by default, carries 200 MB a second.
-	smallBuffer, largeBuffer = 32 << 10, 208 << 10
-	maxRoundTrip             = time.Millisecond
+	largeBuffer, maxRoundTrip = 208 << 10, time.Millisecond
 
 	// A server with a small send buffer waits during a pause. So the rate is measured for
-	// baselineSpan without pauses, and must not fall below minGain times that in any pacedSpan.
-	baselineSpan, pacedSpan = 100 * time.Millisecond, 500 * time.Millisecond
-	minGain                 = 0.9
+	// a shortSpan beforehand, and must not fall below minGain times that in any pacedSpan.
+	shortSpan, pacedSpan = 100 * time.Millisecond, 500 * time.Millisecond
+	minGain              = 0.9
 	// If it falls, the next attempt waits, and waits four times as long after each further failure.
-	minBackoff, maxBackoff = 2 * time.Second, 10 * time.Minute
+	minBackoff, maxBackoff = 2 * time.Second, 2 * time.Minute
 )
 
 // counters describe what a socket has received so far.
@@ -51,7 +53,9 @@ type phase int
 
 const (
 	off       phase = iota
-	measuring       // the buffer is small, and the server uses up the window that it was offered before
+	measuring       // the baseline
+	// While the server uses up the window that it was offered before, a pause would drop segments.
+	shrinking
 	pacing
 )
 
@@ -113,11 +117,13 @@ func (p *Pacer) look(now time.Time) {
 
 	switch {
 	case p.phase == off && small && p.seen.roundTrip <= maxRoundTrip && !now.Before(p.retryAt):
-		p.socket.setReadBuffer(smallBuffer)
 		p.begin(measuring, now)
-	case p.phase == measuring && elapsed >= baselineSpan:
+	case p.phase == measuring && elapsed >= shortSpan:
 		p.baseline = p.rate(elapsed)
-		p.begin(pacing, now)
+		p.socket.setReadBuffer(smallBuffer)
+		p.begin(shrinking, now)
+	case p.phase == shrinking && elapsed >= shortSpan:
+		p.phase = pacing
 	case p.phase == pacing && elapsed >= pacedSpan:
 		p.judge(now, elapsed)
 	}
@@ -145,11 +151,11 @@ func (p *Pacer) areSegmentsSmall() bool {
 // judge ends a span of pacing, and begins another if the pauses were needed and did no harm.
 func (p *Pacer) judge(now time.Time, elapsed time.Duration) {
 	switch {
-	case !p.span.paused: // the rows are wide, or the reader is the limit
-		p.stop()
 	case p.rate(elapsed) < minGain*p.baseline:
 		p.backoff = min(max(4*p.backoff, minBackoff), maxBackoff)
 		p.retryAt = now.Add(p.backoff)
+		p.stop()
+	case !p.span.paused: // the rows are wide, or the reader is the limit
 		p.stop()
 	default:
 		p.backoff = 0
@@ -168,11 +174,10 @@ func (p *Pacer) rate(elapsed time.Duration) float64 {
 }
 
 func (p *Pacer) stop() {
-	if p.phase == off {
-		return
+	if p.phase >= shrinking {
+		p.socket.setReadBuffer(largeBuffer)
 	}
 
-	p.socket.setReadBuffer(largeBuffer)
 	p.phase = off
 	p.resumeAt = time.Time{}
 }
