@@ -17,8 +17,9 @@ const (
 	// Segments are small if at least minSegments of them average less than smallSegmentBytes.
 	minSegments, smallSegmentBytes = 32, 512
 
-	// pause must be long enough for the server to write several times smallBuffer.
-	pause = 20 * time.Millisecond
+	// A pause lasts as long as reading pauseBytes took before. Meanwhile the server fills
+	// smallBuffer several times over, but not a usual send buffer.
+	pauseBytes, maxPause = 4 * smallBuffer, 50 * time.Millisecond
 
 	// smallBuffer must hold a whole segment, which has 64 KiB on loopback. Otherwise the server
 	// sends only when it probes the window, five times a second.
@@ -130,7 +131,7 @@ func (p *Pacer) look(now time.Time) {
 
 	if p.phase == pacing && small {
 		p.span.paused = true
-		p.resumeAt = now.Add(pause)
+		p.resumeAt = now.Add(min(maxPause, time.Duration(pauseBytes/p.baseline*float64(time.Second))))
 	}
 }
 
