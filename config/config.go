@@ -195,6 +195,16 @@ func (c *Config) UseNode(id string) error {
 	return c.checkClusterToken()
 }
 
+// CheckNodes returns an error if UseNode would fail for any node of the cluster.
+func (c *Config) CheckNodes() error {
+	for _, n := range c.Cluster.Nodes {
+		if err := new(*c).UseNode(n.ID); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 func (c *Config) selectNode(id string) error {
 	listed := c.Cluster.Nodes
 	if id == "" && len(listed) > 1 {

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/setup"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
@@ -40,7 +41,8 @@ which lists them all with --all. With --json, each has its own.
 For /etc/kafkasync/kafkasync.yaml, the command also reads /etc/kafkasync/environment, and
 checks that the systemd units have the files and variables that the config file needs.
 
-If the config file lists several nodes, --node selects the node for this machine.`,
+If the config file lists several nodes, --node selects the node for this machine. Without
+it, the command checks everything but that node's data_dir, addresses and certificate.`,
 		Example: `  kafkasync check
   kafkasync check -c /etc/kafkasync.yaml --node a
   kafkasync check --json | jq -r '.[] | select(.severity == "error") | .fix'`,
@@ -57,7 +59,7 @@ If the config file lists several nodes, --node selects the node for this machine
 			if !cmd.Flags().Changed("node") { // the variable may have come from the environment file
 				nodeID = os.Getenv(setup.NodeVariable)
 			}
-			if err := cfg.UseNode(nodeID); err != nil {
+			if err := selectNodeToCheck(cfg, nodeID); err != nil {
 				return usageError{err}
 			}
 
@@ -86,6 +88,14 @@ If the config file lists several nodes, --node selects the node for this machine
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
 	cmd.Flags().BoolVar(&all, "all", false, "list the passed checks in a terminal too, and all tables of each finding")
 	return cmd
+}
+
+// selectNodeToCheck is cfg.UseNode, except that a cluster needs no node.
+func selectNodeToCheck(cfg *config.Config, nodeID string) error {
+	if nodeID == "" && len(cfg.Cluster.Nodes) > 1 {
+		return cfg.CheckNodes()
+	}
+	return cfg.UseNode(nodeID)
 }
 
 // hint is the severity that is printed for a check that passed but still suggests a change. In JSON

@@ -21,7 +21,12 @@ func newInitCmd() *cobra.Command {
 		Long: `Lists the tables of the database, checks that Kafka is reachable, and writes a commented
 config file that 'kafkasync check' accepts. If a server lacks a setting or a privilege,
 init prints the statement that fixes it. init changes nothing on the servers, and keeps
-your edits to existing files.
+your edits to existing files. A wildcard leaves out the tables in which frameworks keep
+their migrations and jobs.
+
+With --nodes, the config file describes a cluster, and init prints each machine's next
+command. The nodes use port 7400 among themselves, and the port of --listen for the
+status page.
 
 With --store, the config file also defines a store: a search index, a Postgres table,
 Redis or an HTTP receiver that is kept in sync with a query. The store has one document
@@ -51,6 +56,7 @@ file refers to that variable. Otherwise init writes a random token. A config fil
 that token, or with anything else that may be secret, is readable only by its owner.`,
 		Example: `  kafkasync init
   kafkasync init --database postgres://cdc@127.0.0.1:5432/shop --brokers 127.0.0.1:9092
+  kafkasync init --nodes 10.0.0.1,10.0.0.2,10.0.0.3 --topic-prefix shop
   kafkasync init --store opensearch=http://127.0.0.1:9200 --table products --query products.sql
   PGPASSWORD=... kafkasync init --database postgres://cdc@db/shop --tables 'public.*' -c /etc/kafkasync/kafkasync.yaml`,
 		Args: cobra.NoArgs,
@@ -97,6 +103,8 @@ func addInitFlags(cmd *cobra.Command, i *setup.Init) {
 		"set a librdkafka property as `KEY=VALUE`, for example for TLS or SASL; may be repeated")
 	flags.StringSliceVar(&i.Tables, "tables", nil,
 		"capture the tables `SCHEMA.TABLE,...`, with * as a wildcard (default all; with --store, the tables that the query reads)")
+	flags.StringVar(&i.TopicPrefix, "topic-prefix", "",
+		"begin each topic's name with `PREFIX`, and with a dot unless PREFIX ends in ., _ or - (default: only the table name)")
 	flags.StringVar(&i.Cascades, "cascades", "",
 		"treat the rows that foreign keys change on MySQL and MariaDB by `MODE`: auto, follow or off (default auto)")
 
@@ -116,6 +124,7 @@ func addInitFlags(cmd *cobra.Command, i *setup.Init) {
 	flags.BoolVar(&i.EmbedChunks, "embed-chunks", false, "with --embed: split long texts into passages, each with its own vector")
 
 	flags.StringVar(&i.Pipeline, "pipeline", "", "the `NAME` of the pipeline (default: the database name)")
+	flags.StringSliceVar(&i.Nodes, "nodes", nil, "write a cluster of 3, 5 or 7 nodes on the machines `HOST,...` (default: a single node)")
 	flags.StringVar(&i.DataDir, "data-dir", "",
 		"keep the node's state in `DIRECTORY` (default ./data; /var/lib/kafkasync for a config file under /etc)")
 	flags.StringVar(&i.Listen, "listen", setup.DefaultListen, "serve the status page at `HOST:PORT`")

@@ -187,12 +187,10 @@ func TestCompletion_ListsNodesFromConfig(t *testing.T) {
 
 func TestNodeFlag_RequiredInCluster(t *testing.T) {
 	file := threeNodeConfig(t, "10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1")
-	for _, name := range []string{"run", "check"} {
-		got := runCommand(t.Context(), name, "-c", file)
-		want := `the config file lists nodes "n1", "n2" and "n3" under cluster.nodes: specify which node to run with --node`
-		if got.exit != 2 || !strings.Contains(got.stderr, want) {
-			t.Errorf("%s: got %+v, want exit 2 and %q", name, got, want)
-		}
+	got := runCommand(t.Context(), "run", "-c", file)
+	want := `the config file lists nodes "n1", "n2" and "n3" under cluster.nodes: specify which node to run with --node`
+	if got.exit != 2 || !strings.Contains(got.stderr, want) {
+		t.Errorf("got %+v, want exit 2 and %q", got, want)
 	}
 }
 
@@ -218,6 +216,21 @@ func TestCheck_ProbesOtherNodes(t *testing.T) {
 	got = runCommand(t.Context(), "check", "-c", file, "--node", "b")
 	if want := "node b cannot listen for its peers at " + other.Addr().String(); strings.Count(got.stdout, want) != 1 {
 		t.Errorf("got %s, want %q in it once", got.stdout, want)
+	}
+}
+
+func TestCheck_ProbesAllNodesIfNoneIsSelected(t *testing.T) {
+	var nodes []string
+	for _, id := range []string{"a", "b", "c"} {
+		nodes = append(nodes, fmt.Sprintf("{id: %s, raft: '%s', http: '%s'}", id, devtest.FreeAddress(t), devtest.FreeAddress(t)))
+	}
+	file := configFileWithBroker(t, startKafka(t), "cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}", "data_dir: '"+t.TempDir()+"'")
+
+	got := runCommand(t.Context(), "check", "-c", file)
+	for part, want := range map[string]int{" is unreachable at ": 3, "no node is selected": 1, "K01": 1, "HTTP address": 0} {
+		if strings.Count(got.stdout, part) != want {
+			t.Errorf("got %+v, want %q in it %d times", got, part, want)
+		}
 	}
 }
 

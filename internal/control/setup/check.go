@@ -22,15 +22,21 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Check checks this machine and every server in the config.
+// Check checks this machine and every server in the config. If no node of a cluster is selected,
+// it checks only whether this machine reaches the nodes.
 func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
-	machine, answers := checkDataDirAndAddresses(ctx, cfg)
+	checkNodes, addresses := checkDataDirAndAddresses, []string(nil)
+	if cfg.NodeID == "" && len(cfg.Cluster.Nodes) > 1 {
+		checkNodes, addresses = checkClusterFromOutside, otherHTTPAddresses(cfg)
+	}
+
+	machine, answers := checkNodes(ctx, cfg)
 	findings := inPipeline("", append(machine, checkPasswordsForLineBreaks(cfg)...))
 
 	running := &api.Status{}
 	if answers {
 		// If the status cannot be fetched, the checkpoint check reports the error.
-		if status, err := fetchStatus(ctx, cfg.HTTP); err == nil {
+		if status, err := fetchStatus(ctx, cfg.HTTP, addresses...); err == nil {
 			running = status
 		}
 	}
@@ -46,7 +52,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		seen := newRecordingRouter(router)
 		var opts database.CheckOptions
 		if answers {
-			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name)
+			opts.Checkpoint = checkpointFetcher(cfg.HTTP, p.Name, addresses...)
 			opts.ClaimedSlot = claimedSlot(running, p.Name)
 		}
 
@@ -151,11 +157,11 @@ func delayerFindings(running *api.Status) (found []Finding) {
 	return found
 }
 
-// fetchStatus returns the status from the node at the configured address.
-func fetchStatus(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
+// fetchStatus returns the status from the nodes at addresses, by default the configured one.
+func fetchStatus(ctx context.Context, cfg config.HTTP, addresses ...string) (*api.Status, error) {
 	cfg.ReadToken = cmp.Or(cfg.ReadToken, cfg.Token) // errors and fixes need a token
 
-	node, err := client.New(cfg)
+	node, err := client.New(cfg, addresses...)
 	if err != nil {
 		return nil, err
 	}
@@ -167,11 +173,11 @@ func fetchStatus(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
 	return &a.Status, nil
 }
 
-// checkpointFetcher returns a function that fetches a pipeline's position from the node at the
-// configured address.
-func checkpointFetcher(cfg config.HTTP, pipeline string) func(context.Context) (source.Position, error) {
+// checkpointFetcher returns a function that fetches a pipeline's position from the nodes at
+// addresses, by default the configured one.
+func checkpointFetcher(cfg config.HTTP, pipeline string, addresses ...string) func(context.Context) (source.Position, error) {
 	return func(ctx context.Context) (source.Position, error) {
-		node, err := client.New(cfg)
+		node, err := client.New(cfg, addresses...)
 		if err != nil {
 			return "", err
 		}

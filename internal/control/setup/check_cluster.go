@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"syscall"
 	"time"
 
@@ -30,7 +31,24 @@ func checkClusterNetwork(ctx context.Context, cfg *config.Config, nodeIsRunning 
 	if cfg.Cluster.TLS.Cert != "" {
 		findings = append(findings, checkClusterTLS(cfg.Cluster.TLS))
 	}
+	return append(findings, checkNodeList(ctx, cfg)...)
+}
 
+// checkClusterFromOutside stands in for the checks of this machine if no node is selected.
+// isAnyRunning says whether a node is reachable.
+func checkClusterFromOutside(ctx context.Context, cfg *config.Config) (_ []kafkasync.Finding, isAnyRunning bool) {
+	unchecked := finding.OK(finding.DataDir, "no node is selected, so no data_dir, listen address or certificate was checked")
+	unchecked.Fix = "on each machine, also run the check with --node ID, or with " + NodeVariable + " set"
+
+	findings := checkNodeList(ctx, cfg)
+	isAnyRunning = slices.ContainsFunc(findings, func(f kafkasync.Finding) bool {
+		return f.ID == finding.Peers && f.Severity == kafkasync.SeverityOK
+	})
+	return append(findings, unchecked), isAnyRunning
+}
+
+// checkNodeList checks the number of nodes, and whether this machine reaches the other nodes.
+func checkNodeList(ctx context.Context, cfg *config.Config) (findings []kafkasync.Finding) {
 	// An even number of nodes is only a warning: after one of three nodes is removed, the other two
 	// must still be able to start.
 	if n := len(cfg.Cluster.Nodes); n%2 == 0 {
@@ -120,6 +138,10 @@ func checkPeers(ctx context.Context, cfg *config.Config) []kafkasync.Finding {
 
 func otherNodes(cfg *config.Config) []config.Node {
 	return slicesx.WithoutFunc(cfg.Cluster.Nodes, func(n config.Node) bool { return n.ID == cfg.NodeID })
+}
+
+func otherHTTPAddresses(cfg *config.Config) []string {
+	return slicesx.Map(otherNodes(cfg), func(n config.Node) string { return n.HTTP })
 }
 
 func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {

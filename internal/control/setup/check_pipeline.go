@@ -12,7 +12,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/finding"
-	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -103,7 +102,7 @@ func unknownSlotFinding(p config.Pipeline, dataDir string, others func() (*api.S
 // fetchStatusFromPeers fetches the cluster status from the other configured nodes. It returns an
 // empty status if no other node is configured.
 func fetchStatusFromPeers(ctx context.Context, cfg *config.Config) (*api.Status, error) {
-	addresses := slicesx.Map(otherNodes(cfg), func(n config.Node) string { return n.HTTP })
+	addresses := otherHTTPAddresses(cfg)
 	if len(addresses) == 0 {
 		return &api.Status{}, nil
 	}

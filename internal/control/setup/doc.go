@@ -26,9 +26,10 @@
 //     at once, and asked for again if it fails (init_prompts.go). If init gives up, the answers are
 //     kept as a command line (init_retry.go).
 //  2. The flags become the draft (init_file.go) and its store (init_store.go, init_query.go,
-//     init_embed.go). The draft is rendered and parsed as the node would parse it. It never
-//     contains the database password.
-//  3. A database check lists the tables, which become rules (init_tables.go).
+//     init_embed.go), with the nodes of a cluster (init_cluster.go). The draft is rendered and
+//     parsed as the node would parse it. It never contains the database password.
+//  3. A database check lists the tables, which become rules (init_tables.go, init_topics.go,
+//     init_bookkeeping.go).
 //  4. Check runs on the draft. Then init writes the index mapping (init_settings.go) and the config
 //     file. The result lists the next steps (init_result.go), with each SQL statement of the
 //     findings once (init_sql.go).

@@ -30,6 +30,7 @@ const DefaultListen = "127.0.0.1:7480"
 // Init holds the flags of init.
 type Init struct {
 	File, DataDir, Listen string
+	Nodes                 []string // the hosts of a cluster
 
 	// The pipeline.
 	Pipeline                            string
@@ -38,8 +39,9 @@ type Init struct {
 	Cascades                            string // the value of the key, or "" to leave it out
 
 	// Kafka.
-	Brokers    string
-	Properties []string
+	Brokers     string
+	Properties  []string
+	TopicPrefix string
 
 	// The store.
 	Store, Table, QueryFile, Index string
@@ -50,6 +52,7 @@ type Init struct {
 
 	Ask Prompter // nil without a terminal
 
+	offersOptions bool   // init also asks for the values that have a default
 	typedPassword string // the database password, if the user has typed it
 	lastProblem   string // why the last rejected answer failed
 	attempts      int    // how many answers in a row have failed for that reason
@@ -87,6 +90,8 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 		return result, err
 	}
 
+	// Flags that describe a whole config file need no question.
+	i.offersOptions = i.Ask != nil && (i.URL == "" || i.Brokers == "" || i.hasStoreQuestions())
 	if err := i.interview(ctx); err != nil {
 		return nil, err
 	}
@@ -137,7 +142,11 @@ func (d *configDraft) check(ctx context.Context, file string) (*config.Config, [
 		return nil, nil, err
 	}
 
-	findings, err := checkUnlessInterrupted(ctx, file, cfg)
+	check := checkUnlessInterrupted
+	if len(d.Nodes) > 0 {
+		check = checkNewCluster
+	}
+	findings, err := check(ctx, file, cfg)
 	return cfg, findings, err
 }
 
@@ -163,8 +172,11 @@ func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftSto
 		if err := store.qualifyTableAndDeriveName(d.defaultSchema(), found.tables); err != nil {
 			return err
 		}
-		delete(found.credentials, store.Table) // the user has named it
+		found.ofStore = store.Table
 
+		if len(i.Tables) == 0 && i.TopicPrefix != "" {
+			return usageErrorf("--topic-prefix needs --tables, because a store's own topics have fixed names")
+		}
 		if len(i.Tables) == 0 { // the store needs no rules
 			schema, _ := source.SplitName(store.Table)
 			d.Pipeline = cmp.Or(d.Pipeline, pipelineName(schema))
@@ -176,6 +188,10 @@ func (i *Init) chooseTables(ctx context.Context, d *configDraft, store *draftSto
 	if err != nil {
 		return err
 	}
+	if err := i.chooseTopicPrefix(ctx, d); err != nil {
+		return err
+	}
+
 	d.createTableRules(found, patterns)
 	if store == nil {
 		return nil
@@ -268,6 +284,9 @@ func (i *Init) newDraft(ctx context.Context, store *draftStore) (d *configDraft,
 		d.Brokers = strings.Split(i.Brokers, ",")
 	}
 	if d.Properties, err = parseKafkaProperties(i.Properties); err != nil {
+		return nil, err
+	}
+	if err := i.chooseNodes(ctx, d); err != nil {
 		return nil, err
 	}
 

@@ -66,7 +66,7 @@ func (i *Init) instructionsForAddingStore(ctx context.Context, s *draftStore) (*
 		Heading:  "Problems found with the query:",
 		Problems: replaceSQLWithSeeBelow(problems),
 		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
-			"or restart it if you also edit other sections. Next:\n" + s.nextSteps(i.File, problems, false),
+			"or restart it if you also edit other sections. Next:\n" + s.nextSteps(i.File, cfg.Cluster.Nodes, problems, false),
 	}, nil
 }
 

@@ -25,7 +25,8 @@ const tokenVariable = "KAFKASYNC_TOKEN"
 // configDraft holds the contents of the config file that 'kafkasync init' will write.
 type configDraft struct {
 	DataDir, Listen string
-	Token           string // a ${...} reference, or a random token
+	Token           string        // a ${...} reference, or a random token
+	Nodes           []config.Node // none: a single node
 
 	Brokers    []string // none: the embedded broker
 	Properties []property
@@ -43,6 +44,7 @@ type configDraft struct {
 	passwordEnvVar  string // the environment variable that Password refers to
 	literalPassword string // the password, if no variable or file has it yet
 
+	topicPrefix   string
 	captured      int      // how many tables the rules publish
 	skippedTables []string // tables that cannot be published
 
@@ -66,8 +68,18 @@ const draftText = `# kafkasync config file. All keys: https://github.com/kafkasy
 # The node's state, including its WAL or binlog position. Keep this directory between restarts.
 data_dir: {{yaml .DataDir}}
 
+{{if .Nodes -}}
+cluster:
+  nodes:   # open the raft port only to the other nodes; http is the status page
+{{- range .Nodes}}
+    - {id: {{.ID}}, raft: {{yaml .Raft}}, http: {{yaml .HTTP}}}
+{{- end}}
+
+{{end -}}
 http:
+{{- if not .Nodes}}
   listen: {{yaml .Listen}}   # the status page
+{{- end}}
   token: {{yaml .Token}}   # keep it secret; required by admin commands such as 'kafkasync recover'
 
 {{if not .Brokers -}}

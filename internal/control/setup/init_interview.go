@@ -19,9 +19,8 @@ import (
 const (
 	// onlyTopics is the answer that selects Kafka topics only, without a store.
 	onlyTopics = "topics"
-	// noQuery is the default answer when init asks for the file with the store's query. It means
-	// that there is no query, and each document is a whole table row.
-	noQuery = "none"
+	// none is the default answer to a question for something optional, such as the store's query.
+	none = "none"
 )
 
 // inspectedDatabase is a database that init has reached, and against which it checks answers.
@@ -230,13 +229,13 @@ func (i *Init) askForStore(ctx context.Context, db *inspectedDatabase) (err erro
 	}
 
 	const question = "File with the SELECT that builds the documents; by default, a document is the whole row"
-	file, err := i.askUntilValid(ctx, question, noQuery, func(file string) error {
-		if file == noQuery {
+	file, err := i.askUntilValid(ctx, question, none, func(file string) error {
+		if file == none {
 			return nil
 		}
 		return i.tryStore(ctx, db, i.Table, file)
 	})
-	if file != noQuery {
+	if file != none {
 		i.QueryFile = file
 	}
 	return err

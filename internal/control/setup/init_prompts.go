@@ -88,7 +88,7 @@ func (i *Init) askForTablePatterns(ctx context.Context, tables, all []string) er
 		if answer == defaultValue { // a schema's name may have a space or a comma
 			return all
 		}
-		return strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' })
+		return splitList(answer)
 	}
 
 	answer, err := i.askUntilValid(ctx, offerTables(tables)+"Tables to capture", defaultValue, func(answer string) error {
@@ -96,6 +96,10 @@ func (i *Init) askForTablePatterns(ctx context.Context, tables, all []string) er
 	})
 	i.Tables = split(answer)
 	return err
+}
+
+func splitList(answer string) []string {
+	return strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' })
 }
 
 // checkTypedPatterns rejects invalid patterns and likely typos. Any other pattern that matches
@@ -120,12 +124,12 @@ func checkTypedPatterns(patterns, tables, all []string) error {
 
 // chooseKafkaBrokers sets i.Brokers if --brokers was not given. The default is localBroker. If init
 // is creating a store and nothing listens at that address, the default is the embedded broker
-// instead, unless the store's target or --kafka-config needs a real Kafka.
+// instead, unless the store's target, --kafka-config or --nodes needs a real Kafka.
 func (i *Init) chooseKafkaBrokers(ctx context.Context, store *draftStore, localBroker string) (err error) {
 	if i.Brokers == "" {
 		defaultValue := localBroker
 		question := "Kafka broker (HOST:PORT)"
-		if store != nil && !store.kind().IDsOnly && len(i.Properties) == 0 {
+		if store != nil && !store.kind().IDsOnly && len(i.Properties) == 0 && len(i.Nodes) == 0 {
 			question = "Kafka: a broker's HOST:PORT, or 'embedded' for the built-in broker (single node only)"
 			if !isListening(ctx, localBroker, time.Second) {
 				defaultValue = embeddedKafka

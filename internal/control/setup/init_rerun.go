@@ -13,7 +13,6 @@ import (
 	"syscall"
 
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/lib/quote"
 	"github.com/kafkasync/kafkasync/internal/lib/textfile"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -138,18 +137,14 @@ func (i *Init) writeMissingMappings(ctx context.Context, cfg *config.Config, sto
 		Summary:  summary,
 		Heading:  serverProblems,
 		Problems: replaceSQLWithSeeBelow(problems),
-		Next:     "Next:\n" + formatFixes(problems) + again + formatNextCommands(i.File),
+		Next:     "Next:\n" + formatFixes(problems) + again + formatNextCommands(i.File, cfg.Cluster.Nodes, true),
 	}, nil
 }
 
 // formatRerunInstruction returns the instruction to run init again once the user has granted the
 // missing privileges.
 func formatRerunInstruction(file string) string {
-	command := "kafkasync init"
-	if file != LocalFile {
-		command += " " + quote.Flag("-c", file)
-	}
-	return "  " + command + "   # again, after the SQL: writes the index mapping\n"
+	return "  " + commandForFile("init", file) + "   # again, after the SQL: writes the index mapping\n"
 }
 
 // setMappingPathInConfig replaces the store's commented-out "# settings:" line in the config

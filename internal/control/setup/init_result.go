@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
 )
@@ -54,10 +55,10 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 		result.Next += fmt.Sprintf("  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", quote.Shell(d.passwordEnvVar))
 	}
 	if d.store == nil {
-		result.Next += formatNextCommands(file)
+		result.Next += formatNextCommands(file, d.Nodes, false)
 	} else {
 		result.Problems = replaceSQLWithSeeBelow(problems)
-		result.Next += d.store.nextSteps(file, problems, d.unmapped)
+		result.Next += d.store.nextSteps(file, d.Nodes, problems, d.unmapped)
 	}
 	return result
 }
@@ -76,14 +77,22 @@ func errorsAndWarnings(findings []Finding) (problems []Finding) {
 	return problems
 }
 
-// formatNextCommands returns the shell commands that check the config file and start the node.
-func formatNextCommands(file string) string {
-	switch file {
-	case LocalFile:
-		return "  kafkasync check\n  kafkasync run\n"
-	case InstalledFile: // the path that the systemd unit uses
+// formatNextCommands returns the shell commands that check the config file and start the nodes.
+func formatNextCommands(file string, nodes []config.Node, hasStores bool) string {
+	switch {
+	case len(nodes) > 1:
+		return formatClusterCommands(file, nodes, hasStores)
+	case file == InstalledFile: // the path that the systemd unit uses
 		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # the service reads passwords from " +
 			environmentFile + "\n"
 	}
-	return fmt.Sprintf("  kafkasync check %s\n  kafkasync run %[1]s\n", quote.Flag("-c", file))
+	return "  " + commandForFile("check", file) + "\n  " + commandForFile("run", file) + "\n"
+}
+
+// commandForFile returns the line of a kafkasync command that uses a config file.
+func commandForFile(command, file string) string {
+	if file == LocalFile {
+		return "kafkasync " + command
+	}
+	return "kafkasync " + command + " " + quote.Flag("-c", file)
 }

@@ -66,6 +66,8 @@ func (i *Init) commandLine() string {
 		{"password-file", i.PasswordFile},
 		{"brokers", i.Brokers},
 		{"tables", strings.Join(i.Tables, ",")},
+		{"topic-prefix", i.TopicPrefix},
+		{"nodes", strings.Join(i.Nodes, ",")},
 		{"cascades", i.Cascades},
 		{"pipeline", i.Pipeline},
 		{"data-dir", i.DataDir},

@@ -234,14 +234,18 @@ func missingTableError(table string, tables []string, cause error) error {
 }
 
 // nextSteps returns the steps that remain until the store has its documents.
-func (s *draftStore) nextSteps(file string, problems []Finding, lacksIndexMapping bool) string {
+func (s *draftStore) nextSteps(file string, nodes []config.Node, problems []Finding, lacksIndexMapping bool) string {
 	where, _ := renderTemplate(s.kind().Destination, s) // a test executes the templates of all targets
 	steps := formatFixes(problems)
 	if lacksIndexMapping {
 		steps += formatRerunInstruction(file)
 	}
 
-	return steps + formatNextCommands(file) +
-		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
-			"'kafkasync status' shows the progress.\n", where)
+	loader := "run"
+	if len(nodes) > 1 {
+		loader = "stores"
+	}
+	return steps + formatNextCommands(file, nodes, true) +
+		fmt.Sprintf("\n'kafkasync %s' loads the store, and keeps it in sync. The documents appear %s; "+
+			"'kafkasync status' shows the progress.\n", loader, where)
 }

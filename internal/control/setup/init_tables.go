@@ -26,6 +26,7 @@ type catalog struct {
 	tables        []string                     // sorted
 	unpublishable map[string]kafkasync.Finding // why a table cannot be published as it is
 	credentials   map[string]string            // by table: the column that would publish a credential
+	ofStore       string                       // the table that the user has named for a store
 }
 
 // listTables asks the database for its tables.
@@ -151,11 +152,11 @@ func (d *configDraft) patternsForAllTables(tables []string) []string {
 
 // createTableRules creates the rules for the tables that the patterns match. A table that cannot be
 // published gets a skip rule with the reason, because 'kafkasync check' would otherwise reject the
-// file. So does a table whose key is a credential.
+// file. So does a table whose key is a credential, and a framework's bookkeeping.
 func (d *configDraft) createTableRules(c catalog, patterns []string) {
 	matched := map[string][]string{}
 	names := map[string]bool{}
-	topic := "" // the default: the table's name
+	needsSchema := false
 	var rules []draftRule
 
 	for _, table := range c.tables {
@@ -174,7 +175,7 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 
 		_, name := source.SplitName(table)
 		if names[name] { // two schemas have a table of that name, and would share a topic
-			topic = "{schema}.{table}"
+			needsSchema = true
 		}
 		names[name] = true
 		matched[patterns[at]] = append(matched[patterns[at]], name)
@@ -182,6 +183,7 @@ func (d *configDraft) createTableRules(c catalog, patterns []string) {
 	}
 
 	rules = groupByComments(rules)
+	topic := d.topicTemplate(needsSchema)
 
 	for _, p := range patterns {
 		comment := "matches no table yet"
@@ -213,7 +215,10 @@ func groupByComments(rules []draftRule) []draftRule {
 
 // whyLeftOut returns the comments of a table's skip rule, or nil if the table needs none.
 func (c *catalog) whyLeftOut(table string) []string {
-	if column, found := c.credentials[table]; found {
+	if isBookkeeping(table) && table != c.ofStore {
+		return []string{"left out: a framework's bookkeeping, such as its migrations or jobs", "to publish it: set skip to false"}
+	}
+	if column, found := c.credentials[table]; found && table != c.ofStore {
 		return []string{
 			"left out: its key " + oneLine(column) + " looks like a credential, which every reader of the topic would get",
 			"to publish it: set skip to false, if that key is no secret",

@@ -145,7 +145,7 @@ func TestInit_SuggestedNextCommandsDependOnConfigPath(t *testing.T) {
 		"/etc/kafkasync/kafkasync.yaml": "  kafkasync check -c /etc/kafkasync/kafkasync.yaml\n" +
 			"  systemctl enable --now kafkasync   # the service reads passwords from /etc/kafkasync/environment\n",
 	} {
-		if got := setup.NextCommands(file); got != want {
+		if got := setup.NextCommands(file, nil, false); got != want {
 			t.Errorf("%s: got %q, want %q", file, got, want)
 		}
 	}
