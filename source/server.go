@@ -50,6 +50,13 @@ type SlotAdopter interface {
 	AdoptSlotWithoutGap(ctx context.Context, memory PipelineState) (Position, error)
 }
 
+// IdentityResetter is a Server whose tables may have been set to log more than their keys.
+type IdentityResetter interface {
+	// ResetIdentitySQL returns the statements that undo that for those of a dropped pipeline's
+	// tables that no other reader of the log can need it for.
+	ResetIdentitySQL(ctx context.Context, tables []string) ([]string, error)
+}
+
 // slotManager holds the operations on replication slots and publications. They do nothing on a
 // server without slots.
 type slotManager interface {

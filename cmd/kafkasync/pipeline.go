@@ -54,6 +54,11 @@ releases the retained WAL. The cluster deletes the pipeline's saved position, it
 captured tables and its gaps (missed changes). Topics, messages and consumers are not
 affected.
 
+The command then lists what remains, with the statements that remove it, and runs none of
+them: the topics that no other pipeline or installation uses, the consumer groups that
+read only those, and replica identities that no other publication needs. Keep that
+output, because the command cannot be repeated.
+
 Afterwards, remove the pipeline from the config file of every node. If a node restarts
 with the pipeline in its config file and becomes the leader, the pipeline starts from
 scratch at the current position.

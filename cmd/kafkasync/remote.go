@@ -148,6 +148,12 @@ func writeResult(w io.Writer, r api.Result) error {
 			text.WriteString("  " + statement + "\n")
 		}
 	}
+	for _, remains := range r.Remains {
+		text.WriteString("\n" + wrapText(remains.What, 80) + "\n")
+		for _, statement := range remains.Statements {
+			text.WriteString("  " + statement + "\n")
+		}
+	}
 	if !r.Done {
 		text.WriteString("\nNothing was changed. Repeat the command with --yes to apply it.\n")
 	}

@@ -139,6 +139,19 @@ func (s *setup) drop(ctx context.Context) (left []string, err error) {
 	return left, err
 }
 
+var _ source.IdentityResetter = (*Source)(nil)
+
+// ResetIdentitySQL implements source.IdentityResetter.
+func (s *Source) ResetIdentitySQL(ctx context.Context, tables []string) ([]string, error) {
+	conn, err := s.dialer.ConnectPrimary(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer server.Close(ctx, conn)
+
+	return s.publisher.ResetIdentitySQL(ctx, conn, tables)
+}
+
 // patroniRecreatesSlotSQL returns the advice for a dropped slot, which may be a permanent slot of
 // Patroni. The server does not show that.
 func patroniRecreatesSlotSQL(name string) string {

@@ -117,11 +117,24 @@ func (op *Operator) deletePipelineFromRaft(ctx context.Context, pipeline string,
 	return l.DeletePipelineState(ctx)
 }
 
-// drop drops a pipeline, and names the stores whose state stays in a database.
+// drop drops a pipeline, and lists what remains of it and of its stores.
 func (op *Operator) drop(ctx context.Context, cmd api.Drop) (api.Result, error) {
+	before := cluster.PipelineState(op.Peers, cmd.Pipeline)
+	before.Name = cmd.Pipeline // it may never have run
+
 	result, err := op.dropPipeline(ctx, cmd)
-	if err != nil || op.Stores == nil {
+	if err != nil {
 		return result, err
+	}
+
+	if result.Done {
+		result.Remains = op.listRemains(ctx, &before)
+	} else {
+		result.Text += " The command then lists what remains, with the statements that remove it."
+	}
+
+	if op.Stores == nil {
+		return result, nil
 	}
 	if names := op.Stores.TableStores(cmd.Pipeline); len(names) > 0 {
 		result.Text += " The target tables of its stores (" + strings.Join(names, ", ") + ") remain, " +

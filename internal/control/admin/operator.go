@@ -32,6 +32,7 @@ type Operator struct {
 	Roster     *roster.Roster
 	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
 	Logger     *slog.Logger
+	Kafka      *Kafka // nil with the embedded broker
 
 	// RefuseUnknownGroup returns a fault if Kafka has no such consumer group. It may be nil.
 	RefuseUnknownGroup func(ctx context.Context, name string) *kafkasync.Fault

@@ -112,6 +112,8 @@ type Result struct {
 	// lists the gaps that the command would delete.
 	Gaps []Gap    `json:"gaps"`
 	Left []string `json:"left"` // statements that an operator has to run on the server
+	// Remains is set by the command "pipeline drop".
+	Remains []Remains `json:"remains,omitempty"`
 	// Backfills lists the backfills that the command started or changed.
 	Backfills []Backfill `json:"backfills,omitempty"`
 	// Verification is the ID of the verification that "store verify" started.

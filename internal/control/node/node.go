@@ -31,6 +31,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/control/web"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
+	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -133,6 +134,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Reload:     parts.Reload,
 		Executed:   n.events.RecordCommand,
 		Roster:     consumers,
+		Kafka:      n.kafkaForOperator(),
 
 		RefuseUnknownGroup: parts.RefuseUnknownGroup,
 	}
@@ -287,5 +289,22 @@ func (n *Node) warnOfRemovedPipelines(ctx context.Context) {
 					"pipeline", p.Name, "err", supervisor.PipelineNotInConfigFault(p.Name))
 			}
 		}
+	}
+}
+
+// kafkaForOperator returns nil with the embedded broker, whose topics go with data_dir.
+func (n *Node) kafkaForOperator() *admin.Kafka {
+	if n.deps.FindReaders == nil {
+		return nil
+	}
+
+	return &admin.Kafka{
+		Name:        n.cfg.Name,
+		Claims:      n.raft,
+		Reader:      n.deps.Records,
+		FindReaders: n.deps.FindReaders,
+		Tool: func(name string) string {
+			return rdkafka.CLICommandPrefix(name, n.cfg.Kafka.Brokers, n.cfg.Kafka.Properties)
+		},
 	}
 }

@@ -35,6 +35,8 @@ type Dependencies struct {
 	KafkaClusterID func(context.Context) (string, error)
 	// RefuseUnknownGroup is kafka.RefuseUnknownGroup. It may be nil.
 	RefuseUnknownGroup func(ctx context.Context, name string) *kafkasync.Fault
+	// FindReaders is kafka.FindReaders. It is nil with the embedded broker.
+	FindReaders func(ctx context.Context, topics []string) (map[string][]string, error)
 	// Records serves the ownership of the name and the topics. It is nil with the embedded broker.
 	Records installation.Kafka
 
@@ -92,6 +94,9 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 
 	if !cfg.Embedded {
 		deps.Records = kafka.NewRecords(cfg.Kafka, cfg.Name)
+		deps.FindReaders = func(ctx context.Context, topics []string) (map[string][]string, error) {
+			return kafka.FindReaders(ctx, cfg.Kafka, topics)
+		}
 		deps.KafkaClusterID = func(ctx context.Context) (string, error) { return kafka.FetchClusterID(ctx, cfg.Kafka) }
 	}
 	return deps

@@ -18,7 +18,7 @@ import (
 
 // nameWarnings returns what the leader knows to be wrong with the names in a pipeline's rules.
 func (c *Collector) nameWarnings(m supervisor.Pipeline) []kafkasync.Fault {
-	if m.Names == nil || !c.IsLeader() {
+	if m.Names == nil || !c.IsLeader() || isDropped(m) {
 		return nil
 	}
 	return slices.Concat(m.Names.Report().Problems, strandedConsumers(m.Name, m.Moves(), c.consumers.status()))

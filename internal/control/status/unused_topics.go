@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/drop"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -69,10 +70,17 @@ func (c *Collector) markUnusedTopics(all []api.Delay, state raftstate.Status) {
 // publishedTopics returns the topics to which tables are published now. Nobody misses the messages
 // of an online schema change's copy, so its topic counts too.
 func (c *Collector) publishedTopics(state raftstate.Status) (topics map[string]bool, known bool) {
+	// A drop deletes the list of tables, so the pipeline's topics would look like renamed tables'.
+	if slices.ContainsFunc(c.Pipelines, isDropped) {
+		return nil, false
+	}
+
 	return c.topicsOfCapturedTables(state, func(p raftstate.Pipeline) []source.Coverage {
 		return slicesx.Filter(p.Settled, source.Coverage.IsDroppedShadow)
 	})
 }
+
+func isDropped(m supervisor.Pipeline) bool { return m.Supervisor != nil && m.Supervisor.IsDropped() }
 
 // NeededTopics returns the topics of the tables that are captured, or that await their truncate.
 // Those often return, and the delayers rebalance whenever their topics change.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 )
@@ -78,4 +79,10 @@ func TestUnusedTopics_AreLoggedOnceAndFlaggedInStatus(t *testing.T) {
 	f.shadows = []string{"public.products"}
 	logged, shown = checkTwice(all)
 	expectTopics("if the table was the copy of an online schema change", logged, shown, "")
+
+	f.covered, f.shadows = nil, nil
+	shop.Supervisor = &supervisor.Supervisor{}
+	shop.Supervisor.MarkPipelineDropped()
+	logged, shown = checkTwice(all)
+	expectTopics("after the pipeline was dropped", logged, shown, "")
 }

@@ -95,6 +95,9 @@ func (s *Supervisor) Submit(ctx context.Context, do func(context.Context, *rafts
 // start it again from scratch.
 func (s *Supervisor) MarkPipelineDropped() { s.dropped.marked.Store(true) }
 
+// IsDropped reports whether MarkPipelineDropped was called.
+func (s *Supervisor) IsDropped() bool { return s.dropped.marked.Load() }
+
 // Run runs the pipeline until ctx ends.
 func (s *Supervisor) Run(ctx context.Context) {
 	defer s.commandQueue.close()

@@ -16,6 +16,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
 // KafkaConfig holds the settings of a Kafka.
@@ -207,6 +210,18 @@ func randomKafkaUUID() string {
 func (k *Kafka) javaCommand(args ...string) []string {
 	logging := "-Dlog4j2.configurationFile=" + k.filePath("log4j2.properties")
 	return append([]string{"java", "-cp", filepath.Join(k.libs, "*"), logging}, args...)
+}
+
+// ToolsAsShellFunctions returns bash functions that stand in for the scripts of Kafka's tools.
+func (k *Kafka) ToolsAsShellFunctions() (text string) {
+	for script, class := range map[string]string{
+		"kafka-topics.sh":          "org.apache.kafka.tools.TopicCommand",
+		"kafka-consumer-groups.sh": "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand",
+	} {
+		words := slicesx.Map(k.javaCommand("-XX:TieredStopAtLevel=1", class), quote.Shell)
+		text += script + "() { " + strings.Join(words, " ") + " \"$@\"; }\n"
+	}
+	return text
 }
 
 func (k *Kafka) filePath(name string) string { return filepath.Join(k.dir, name) }
