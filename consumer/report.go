@@ -72,12 +72,14 @@ func (r *run) completeReport(found *group.Partition, start *startPoint) {
 	report.DeadLetters = r.cfg.DeadLetters
 	report.IgnoresSweeps = r.traits.ignoresSweeps
 	report.OwnOffsets = r.cfg.LoadOffset != nil
+	report.Sync = r.expectsRebuild()
 	report.OnChange = r.traits.isOnChange()
 
 	// The nodes may not have seen what the partition's last owner reported.
 	if before, _ := group.ParseReport(found.Note); !group.TopicRecreated(before.TopicID, found.ID) {
 		report.NewAt = before.NewAt
 		report.LostTo = before.LostTo
+		report.SkippedTo = before.SkippedTo
 	}
 
 	if found.Committed < 0 && r.cfg.Start.isEarliest() && r.expectsRebuild() {

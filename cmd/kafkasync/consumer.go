@@ -172,16 +172,22 @@ kafkasync-delayer-300000. It is normal for those groups to lag by the length of 
 
 func newConsumerResetCmd() *cobra.Command {
 	var g consumerGroupFlags
-	var to string
-	var yes, isNew bool
+	var to, address string
+	var yes, isNew, rebuild bool
 
 	cmd := &cobra.Command{
 		Use:   "reset NAME",
 		Short: "Reset a consumer's offsets",
 		Long: `Resets the offsets of a consumer to the earliest available message, to the end of the
 topic, or to the first message published at or after a given time. Stop all processes of
-the consumer first. Without --yes, the command only prints the consumer's lag.`,
+the consumer first. Without --yes, the command only prints the consumer's lag.
+
+With --to latest --rebuild, the consumer gets each row once instead of the skipped
+messages, as soon as it runs again. No change or delete is lost, even if the command is
+interrupted. It applies to the topics with more unread messages than rows, or to those
+of --topic, and refuses any consumer but a Sync of the Go library that has Stale.`,
 		Example: `  kafkasync consumer reset indexer --to earliest --yes
+  kafkasync consumer reset indexer --to latest --rebuild --yes
   kafkasync consumer reset indexer --to 2026-11-30T08:00:00Z --topic products --yes`,
 		Args:              requireArgs("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
@@ -193,6 +199,13 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 
 			ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 			defer cancel()
+			switch {
+			case rebuild && to != "latest":
+				return usageErrorf("--rebuild needs --to latest")
+			case rebuild:
+				return g.skipBacklog(ctx, cmd, args[0], address, yes)
+			}
+
 			c, all, err := g.fetchLag(ctx, cmd, args[0])
 			if err != nil {
 				return err
@@ -221,6 +234,8 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 
 	g.addFlags(cmd)
 	cmd.Flags().StringVar(&to, "to", "", "`POSITION` to resume from: earliest, latest, or a time such as 2026-11-30T08:00:00Z")
+	cmd.Flags().BoolVar(&rebuild, "rebuild", false, "with --to latest: resend all rows in place of the skipped messages")
+	cmd.Flags().StringVar(&address, "address", "", "with --rebuild: connect to the node at `HOST:PORT`")
 	cmd.Flags().BoolVar(&isNew, "new", false, newFlagUsage)
 	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
 	return cmd

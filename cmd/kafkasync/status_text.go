@@ -36,6 +36,7 @@ func writeStatus(w io.Writer, s api.Status, allTables bool, now time.Time) error
 	appendStores(&text, s.Stores)
 
 	appendTableIfNotEmpty(&text, consumerTableRows(&s))
+	appendBacklogAdvice(&text, &s)
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
 		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}

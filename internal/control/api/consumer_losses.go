@@ -29,6 +29,7 @@ const (
 	PartitionTruncated LossCause = "truncated" // a partition's end has fallen below the group
 	BeginningDeleted   LossCause = "new"       // a new group has found the oldest messages deleted
 	SweepCompacted     LossCause = "compacted" // it has stood still before a sweep in a compacted topic
+	BacklogSkipped     LossCause = "skipped"   // an operator has exchanged its backlog for a rebuild
 )
 
 // UncheckedConsumers says which consumer groups could have a problem that the status does not show.

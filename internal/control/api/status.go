@@ -293,6 +293,9 @@ type ConsumerTopic struct {
 	Lag   int64  `json:"behind"`
 	// IgnoresSweeps is set if the Go library reports that the consumer has a Sync without Stale.
 	IgnoresSweeps bool `json:"ignores_sweeps,omitempty"`
+	// RebuildRows is about how many rows a rebuild sends. It is absent unless the consumer lags, and
+	// "consumer reset --rebuild" can replace those messages.
+	RebuildRows *int64 `json:"rebuild_rows,omitempty"`
 }
 
 // plainStatus is Status without its JSON methods, which would otherwise call themselves.

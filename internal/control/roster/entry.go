@@ -36,9 +36,10 @@ type topicEntry struct {
 	// StoppedAt holds the positions of a stopped group that lags, by partition. Without them, a new
 	// leader would miss that the group has just returned, and has skipped deleted messages.
 	StoppedAt map[int32]int64 `json:"stopped_at,omitempty"`
-	// NewAt and LostTo are the last sums of those fields of the partitions' reports.
-	NewAt  int64 `json:"new_at,omitempty"`
-	LostTo int64 `json:"lost_to,omitempty"`
+	// NewAt, LostTo and SkippedTo are the last sums of those fields of the partitions' reports.
+	NewAt     int64 `json:"new_at,omitempty"`
+	LostTo    int64 `json:"lost_to,omitempty"`
+	SkippedTo int64 `json:"skipped_to,omitempty"`
 
 	Rebuild      rebuildState `json:"rebuild,omitempty"`
 	RebuildSince time.Time    `json:"rebuild_since,omitzero"` // when it became due, unread or failed
@@ -101,6 +102,7 @@ func (t *topicEntry) observe(s *sighting, polled *kafka.GroupTopic, now time.Tim
 		t.lose(api.SweepCompacted, now)
 	}
 	t.observeReports(polled, now)
+	t.observeSkip(polled, now)
 
 	// Such a consumer has resumed at the offsets in its database. It would not run if those were lost.
 	if t.Loss == api.OffsetsGone && polled.AnyReport(func(r group.Report) bool { return r.OwnOffsets }) {
@@ -189,7 +191,7 @@ func (e *entry) advanceRebuilds(s *sighting, with rebuilder, now time.Time) {
 func (e *entry) retire(at time.Time) {
 	*e = entry{Retired: at, Topics: e.Topics}
 	for name, t := range e.Topics {
-		e.Topics[name] = topicEntry{Deleted: t.Deleted, NewAt: t.NewAt, LostTo: t.LostTo}
+		e.Topics[name] = topicEntry{Deleted: t.Deleted, NewAt: t.NewAt, LostTo: t.LostTo, SkippedTo: t.SkippedTo}
 	}
 }
 

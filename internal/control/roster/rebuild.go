@@ -34,6 +34,7 @@ type table struct {
 	pipeline, name string
 	dropped        bool // and has had its truncate
 	automatic      bool // the config file allows an automatic rebuild
+	plainTopic     bool // its topic is neither shared nor compacted
 }
 
 // rebuilder knows the tables and the backfills during one poll.

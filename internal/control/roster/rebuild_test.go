@@ -13,7 +13,7 @@ import (
 )
 
 func (f *fixture) tablesOf(topic string) []table {
-	tables := []table{{name: topic}}
+	tables := []table{{name: topic, plainTopic: !f.compacted}}
 	if topic == "b" {
 		tables = append(tables, f.moreTables...)
 	}

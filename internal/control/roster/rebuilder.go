@@ -43,7 +43,8 @@ func (r *pipelineRebuilder) addTables(p *supervisor.Pipeline) {
 	for _, topic := range topics {
 		for _, name := range topic.Tables {
 			if isCaptured[name] && !p.Router.IsUnpublishedTable(name) {
-				r.tables[topic.Name] = append(r.tables[topic.Name], table{pipeline: p.Name, name: name, automatic: automatic})
+				one := table{pipeline: p.Name, name: name, automatic: automatic, plainTopic: !topic.Shared && !topic.Tombstones}
+				r.tables[topic.Name] = append(r.tables[topic.Name], one)
 			}
 		}
 	}

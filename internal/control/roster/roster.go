@@ -4,7 +4,7 @@
 // The leader polls the groups, and passes each result to Roster.Update (update.go). sighting.go and
 // loss.go compare a poll with the one before, entry.go is what Raft stores of a group, rebuild.go
 // decides when a rebuild is due, and rebuilder.go starts its backfills. truncates.go does the same
-// for a topic whose tables are all dropped.
+// for a topic whose tables are all dropped, and skip.go for a backlog that an operator skips.
 package roster
 
 import (
@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // The bounds of the roster in Raft. Further groups and topics are not remembered.
@@ -34,6 +35,7 @@ type Store interface {
 	ConfirmLeadership(ctx context.Context) error
 	Consumers() string
 	SaveConsumers(ctx context.Context, encoded string) error
+	RowCount(pipeline, table string) source.RowCount
 }
 
 // Roster remembers the consumer groups and their topics, and reports a group that can no longer read

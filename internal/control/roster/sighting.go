@@ -102,7 +102,7 @@ func (s *sighting) isLasting(after time.Duration) bool {
 // wantsEveryMessage reports whether package consumer reads the topic, and has either started at
 // Earliest or reported a loss.
 func wantsEveryMessage(t kafka.GroupTopic) bool {
-	return t.AnyReport(func(r group.Report) bool { return r.StartTime == 0 || r.LostTo > 0 })
+	return t.AnyReport(func(r group.Report) bool { return r.StartTime == 0 || r.LostTo > 0 || r.SkippedTo > 0 })
 }
 
 // maxSweepWait is how long a running group may stand still before a sweep in a compacted topic.

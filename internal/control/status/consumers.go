@@ -38,6 +38,7 @@ type consumerMonitor struct {
 	onGroups func([]kafka.Group) // may be nil
 	remember func(context.Context, roster.Poll) (roster.Unwatched, error)
 	log      *slog.Logger
+	roster   *roster.Roster // may be nil
 
 	found atomic.Pointer[[]api.Consumer]  // nil while nothing is known
 	seen  map[string]groupSnapshot        // by group; only run uses it
@@ -234,6 +235,7 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 		seen[g.Name] = state
 	}
 
+	c.markSkippable(all, groups)
 	c.seen = seen
 	c.found.Store(&all)
 }
@@ -304,6 +306,7 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 		onGroups: r.OnGroups,
 		log:      r.Logger,
 		remember: r.updateRoster,
+		roster:   r.Roster,
 		lags:     lagMeter{reader: r.Topics},
 		letters:  letterMonitor{kafka: r.Topics, mayDelete: r.OwnsName, log: r.Logger},
 		topics: func() map[string]bool {

@@ -57,7 +57,7 @@ func (l *allowList) allowCluster() {
 	l.allow(api.Consumer{}, "Group Running Lag LagSeconds LagDenied IdleSeconds CatchUpSeconds")
 	l.allow(api.StalledMessage{}, "Topic Partition Offset Failing")
 	l.allow(api.DeadLetters{}, "Topic Open More Since NodesDenied ConsumerDenied DeleteDenied")
-	l.allow(api.ConsumerTopic{}, "Topic Lag IgnoresSweeps")
+	l.allow(api.ConsumerTopic{}, "Topic Lag IgnoresSweeps RebuildRows")
 	l.allow(api.ExpiredConsumer{}, "Group Since Returned Cause Topics Rebuilding RebuildFailed")
 	l.allow(api.UncheckedConsumers{}, "Since Groups Denied Unremembered")
 }

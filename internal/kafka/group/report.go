@@ -24,6 +24,11 @@ type Report struct {
 	NewAt  int64 // where the group began, because the topic had lost its beginning
 	LostTo int64 // where it resumed, because its unread messages were deleted
 
+	// SkippedTo is where an operator has moved the group, in exchange for a rebuild. It stays too.
+	SkippedTo int64
+	// Sync says that the handler needs only the current rows, so a rebuild can replace its messages.
+	Sync bool
+
 	DeadLetters   string // the dead-letter topic
 	LettersDenied bool   // the consumer may not read that topic
 	Blocked       bool   // the message at the committed offset keeps failing
@@ -40,6 +45,8 @@ type Report struct {
 const (
 	wordNewAt         = "new"
 	wordLostTo        = "lost"
+	wordSkippedTo     = "skipped"
+	wordSync          = "sync"
 	wordDeadLetters   = "dead-letters"
 	wordLettersDenied = "letters-denied"
 	wordBlocked       = "blocked"
@@ -58,6 +65,8 @@ func (r Report) String() string {
 
 	add(r.NewAt > 0, wordNewAt+"="+strconv.FormatInt(r.NewAt, 10))
 	add(r.LostTo > 0, wordLostTo+"="+strconv.FormatInt(r.LostTo, 10))
+	add(r.SkippedTo > 0, wordSkippedTo+"="+strconv.FormatInt(r.SkippedTo, 10))
+	add(r.Sync, wordSync)
 	add(r.DeadLetters != "", wordDeadLetters+"="+r.DeadLetters)
 	add(r.LettersDenied, wordLettersDenied)
 	add(r.Blocked, wordBlocked)
@@ -99,6 +108,10 @@ func (r *Report) setWord(word string) {
 		r.NewAt = max(0, offset)
 	case wordLostTo:
 		r.LostTo = max(0, offset)
+	case wordSkippedTo:
+		r.SkippedTo = max(0, offset)
+	case wordSync:
+		r.Sync = true
 	case wordDeadLetters:
 		if IsTopicName(value) {
 			r.DeadLetters = value

@@ -11,8 +11,9 @@ const fullReport = "1 id 3 0 new=5 lost=70 dead-letters=indexer-dead letters-den
 // These texts are stored in Kafka.
 func TestReport_KeepsItsText(t *testing.T) {
 	for text, want := range map[string]group.Report{
-		"1 id 3 946684800000": {TopicID: "id", Partitions: 3, StartTime: 946684800000},
-		"1 - 1 0":             {Partitions: 1},
+		"1 id 3 946684800000":      {TopicID: "id", Partitions: 3, StartTime: 946684800000},
+		"1 - 1 0":                  {Partitions: 1},
+		"1 id 3 0 skipped=80 sync": {TopicID: "id", Partitions: 3, SkippedTo: 80, Sync: true},
 		fullReport: {
 			TopicID: "id", Partitions: 3, NewAt: 5, LostTo: 70, DeadLetters: "indexer-dead",
 			LettersDenied: true, Blocked: true, IgnoresSweeps: true, OwnOffsets: true,

@@ -97,6 +97,10 @@ func expiredConsumers(s *api.Status) (found []api.Condition) {
 			text.SetFix(fix + ": " + forget)
 		}
 
+		if c.Cause == api.BacklogSkipped && !c.RebuildFailed {
+			text.SetFix("start the consumer, and its rows are resent automatically\nif it runs already: " + rebuild)
+		}
+
 		found = append(found, newCondition(api.PartConsumer, c.Group, condition.Expired, title, text))
 	}
 	return found
@@ -128,6 +132,10 @@ func describeLoss(c *api.ExpiredConsumer, hasOffsets bool) (title string, text c
 	case c.Cause == api.BeginningDeleted:
 		title = "Consumer " + c.Group + " lacks old rows: it has started after Kafka had deleted the first messages of " + topics
 		text.Detail = "its rows are resent automatically once it runs"
+	case c.Cause == api.BacklogSkipped:
+		title = "Consumer " + c.Group + " awaits its rebuild: its backlog in " + topics + " was skipped"
+		text.Detail = ""
+		text.Risk = "its copy of the changed rows stays stale"
 	case c.Cause == api.SweepCompacted:
 		title = missed + "it has not read a sweep in " + topics
 		text.Detail = "compaction can remove a sweep"
