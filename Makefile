@@ -32,9 +32,9 @@ demo: build ## The whole system on this machine, in a minute or two
 	bin/kafkasync demo
 
 # Not go run, which leaves its child process running when it is terminated.
-servers: ## Real Postgres, Kafka and Redis on this machine, until Ctrl-C; SOURCE=mysql or mariadb
+servers: ## Real Postgres, Kafka and Redis on this machine, until Ctrl-C; SOURCE=mysql or mariadb, OPENSEARCH=1
 	go build -o bin/servers ./internal/dev/devstack/servers
-	bin/servers -source $(SOURCE)
+	bin/servers -source $(SOURCE) $(if $(OPENSEARCH),-opensearch)
 
 search-servers: ## The same with OpenSearch instead of Kafka and Redis
 	go build -o bin/servers ./internal/dev/devstack/servers

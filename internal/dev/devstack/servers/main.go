@@ -4,7 +4,8 @@
 // It writes a kafkasync.yaml and a servers.env for them, and prints commands to try. It overwrites
 // only files that it has written itself, and leaves no data behind.
 //
-// With -search, it runs the database and OpenSearch: `make search-servers`.
+// With -opensearch, it runs OpenSearch too. With -search, it runs only the database and
+// OpenSearch: `make search-servers`.
 //
 // With -share, it instead runs the test command of `make test`, and starts the servers that the
 // test processes share.
@@ -41,6 +42,7 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	dir := flags.String("dir", ".", "write kafkasync.yaml into this `folder`")
 	source := flags.String("source", "postgres", "start this kind of `database`: postgres, mysql or mariadb")
 	search := flags.Bool("search", false, "start OpenSearch instead of Kafka and Redis, and write only servers.env")
+	openSearch := flags.Bool("opensearch", false, "start OpenSearch too")
 	install := flags.Bool("install", false, "only install the servers of the tests, and the components after the flags")
 	share := flags.String("share", "", "run the command after the flags; its test processes share these `servers`: kafka,opensearch,registry")
 	if err := flags.Parse(args); err != nil {
@@ -61,11 +63,11 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 	if *search {
 		return serveSearch(ctx, kind, *dir, out)
 	}
-	return serve(ctx, kind, *dir, out)
+	return serve(ctx, kind, *dir, *openSearch, out)
 }
 
 // serve runs the servers until ctx ends, and writes their addresses to files in dir.
-func serve(ctx context.Context, kind kind, dir string, out io.Writer) (err error) {
+func serve(ctx context.Context, kind kind, dir string, withOpenSearch bool, out io.Writer) (err error) {
 	file := filepath.Join(dir, "kafkasync.yaml")
 	env := filepath.Join(dir, "servers.env")
 	if err := errors.Join(checkOverwritable(file), checkOverwritable(env)); err != nil {
@@ -106,6 +108,16 @@ func serve(ctx context.Context, kind kind, dir string, out io.Writer) (err error
 	}
 	exports := fmt.Sprintf("export DATABASE_URL='%s' BROKERS='%s' REDIS_URL='%s' LISTEN='%s'\n",
 		db.url, kafka.Brokers(), redis.URL(), listen)
+
+	if withOpenSearch {
+		search, startErr := installAndStartOpenSearch(ctx, out)
+		if startErr != nil {
+			return startErr
+		}
+		defer func() { err = errors.Join(err, search.Close()) }()
+		exports += fmt.Sprintf("export SEARCH_URL='%s'\n", search.URL())
+	}
+
 	if err := writeExports(env, exports+db.exports); err != nil {
 		return err
 	}

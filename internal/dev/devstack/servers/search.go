@@ -57,3 +57,10 @@ func serveSearch(ctx context.Context, kind kind, dir string, out io.Writer) (err
 	say.printLine("\nstopping %s and OpenSearch; their data goes with them", kind.name)
 	return say.err
 }
+
+func installAndStartOpenSearch(ctx context.Context, out io.Writer) (*devstack.OpenSearch, error) {
+	if err := devstack.Install(ctx, out, devstack.ComponentOpenSearch); err != nil {
+		return nil, err
+	}
+	return devstack.StartOpenSearch(ctx)
+}

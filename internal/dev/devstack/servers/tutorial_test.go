@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -19,6 +20,9 @@ import (
 
 // tutorialStep matches a block of commands, and the block of their output if there is one.
 var tutorialStep = regexp.MustCompile("(?s)```sh\n(.*?)```\n(?:\n```text\n(.*?)```)?")
+
+// databaseComment matches the first line of a block that is for one database.
+var databaseComment = regexp.MustCompile(`^# (Postgres|MySQL)\n`)
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -37,7 +41,7 @@ func makeBuildServers(t *testing.T, flags ...string) (clone string) {
 
 	clone = t.TempDir()
 	for _, e := range entries {
-		if name := e.Name(); name != "bin" && name != "kafkasync.yaml" && name != "servers.env" {
+		if name := e.Name(); !slices.Contains([]string{".git", "bin", "kafkasync.yaml", "servers.env"}, name) {
 			must(t, os.Symlink(filepath.Join(root, name), filepath.Join(clone, name)))
 		}
 	}
@@ -58,25 +62,49 @@ func makeBuildServers(t *testing.T, flags ...string) (clone string) {
 
 func TestSearchTutorial_PrintsWhatItShows(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	followTutorial(t, makeBuildServers(t, "-search"), "docs/get-started/search.md")
-}
-
-func TestTutorial_PrintsWhatItShows(t *testing.T) {
-	tier.Set(t, tier.Delivery)
-	followTutorial(t, makeBuildServers(t), "docs/get-started/tutorial.md")
+	followTutorial(t, makeBuildServers(t, "-search"), "docs/get-started/search.md", "Postgres")
 }
 
 func TestClusterTutorial_PrintsWhatItShows(t *testing.T) {
 	tier.Set(t, tier.Delivery)
-	followTutorial(t, makeBuildServers(t, "-source", "mysql"), "docs/get-started/three-nodes.md")
+	for _, database := range []string{"Postgres", "MySQL"} {
+		t.Run(database, func(t *testing.T) {
+			clone := makeBuildServers(t, "-opensearch", "-source", strings.ToLower(database))
+			commitWorkingTree(t, clone)
+			followTutorial(t, clone, "docs/get-started/three-nodes.md", database)
+		})
+	}
+}
+
+func TestClusterTutorial_IsShort(t *testing.T) {
+	page, err := os.ReadFile("../../../../docs/get-started/three-nodes.md")
+	must(t, err)
+	if got := len(strings.Fields(string(page))); got > 5000 {
+		t.Errorf("got %d words, want at most 5,000", got)
+	}
+}
+
+// commitWorkingTree makes the clone a repository, from which Go fetches the library as it is now.
+// The same files give the same commit, so the module cache does not grow with each run.
+func commitWorkingTree(t *testing.T, clone string) {
+	const date = "2026-01-01T00:00:00Z"
+	git := "git --git-dir='" + clone + "/.git' --work-tree=. -c user.name=test -c user.email=test@example.com -c commit.gpgsign=false "
+
+	shell(t, "git init -q '"+clone+"' && cd ../../../.. && "+git+"add -A && "+
+		"GIT_AUTHOR_DATE="+date+" GIT_COMMITTER_DATE="+date+" "+git+"commit -qm tutorial")
 }
 
 // followTutorial runs the commands of a page in one shell, and compares their output with the page.
-func followTutorial(t *testing.T, clone, path string) {
+// It skips the blocks for another database.
+func followTutorial(t *testing.T, clone, path, database string) {
 	t.Helper()
 	page, err := os.ReadFile(filepath.Join(clone, path))
 	must(t, err)
 	steps := tutorialStep.FindAllStringSubmatch(string(page), -1)
+	steps = slices.DeleteFunc(steps, func(step []string) bool {
+		only := databaseComment.FindStringSubmatch(step[1])
+		return only != nil && only[1] != database
+	})
 	if len(steps) < 7 {
 		t.Fatalf("got %d steps, want those of the whole tutorial", len(steps))
 	}
