@@ -10,9 +10,9 @@ import (
 	"github.com/kafkasync/kafkasync/consumer/opensearch"
 )
 
-// The README's consumer is the body of a function here, so that the compiler checks it.
+// The README's consumers are the bodies of functions here, so that the compiler checks them.
 func TestReadme_ConsumerCompiles(t *testing.T) {
-	type Product struct{}
+	type Product struct{ Slug string }
 	var db struct {
 		ProductsByID func(context.Context, []int64) (map[int64]Product, error)
 	}
@@ -29,6 +29,22 @@ func TestReadme_ConsumerCompiles(t *testing.T) {
 		return c.Run(ctx, index.Sync("public.products", db.ProductsByID))
 	}
 
+	var cache struct {
+		Delete func(context.Context, ...string) error
+		Clear  func(context.Context) error
+	}
+
+	_ = func(ctx context.Context, c *consumer.Consumer) error {
+		return c.Run(ctx, consumer.OnChange[int64, Product]{
+			Table: "public.products",
+			Change: func(ctx context.Context, change consumer.Change[int64, Product]) error {
+				return cache.Delete(ctx, change.Old.Slug, change.New.Slug)
+			},
+			Gap:     func(ctx context.Context, _ consumer.Gap) error { return cache.Clear(ctx) }, // changes were missed
+			Delayed: true,
+		})
+	}
+
 	withoutTabs := func(path string) string {
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -36,9 +52,14 @@ func TestReadme_ConsumerCompiles(t *testing.T) {
 		}
 		return strings.ReplaceAll(string(text), "\t", "")
 	}
-	_, code, _ := strings.Cut(withoutTabs("../README.md"), "```go\n")
-	code, _, _ = strings.Cut(code, "```")
-	if code == "" || !strings.Contains(withoutTabs("readme_test.go"), code) {
-		t.Errorf("got this code in the README, want this test's code:\n%s", code)
+
+	blocks := strings.Split(withoutTabs("../README.md"), "```go\n")[1:]
+	if len(blocks) != 2 {
+		t.Errorf("got %d consumers in the README, want 2", len(blocks))
+	}
+	for _, block := range blocks {
+		if code, _, _ := strings.Cut(block, "```"); !strings.Contains(withoutTabs("readme_test.go"), code) {
+			t.Errorf("got this code in the README, want this test's code:\n%s", code)
+		}
 	}
 }

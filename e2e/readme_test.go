@@ -15,10 +15,10 @@ func TestReadme_ConfigExamplesAreValidAndShort(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	wants := []struct{ lines, rules, stores int }{{16, 0, 1}, {11, 2, 0}}
+	wants := []struct{ lines, rules, stores int }{{14, 2, 0}, {16, 0, 1}}
 	blocks := strings.Split(string(readme), "```yaml\n")[1:]
 	if len(blocks) != len(wants) {
-		t.Fatalf("got %d files in README.md, want one with a store and one without", len(blocks))
+		t.Fatalf("got %d files in README.md, want one without a store and one with", len(blocks))
 	}
 
 	for i, want := range wants {
