@@ -11,7 +11,7 @@ import (
 )
 
 func TestResetIdentitySQL_SparesTablesThatNeedTheirIdentity(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Postgres)
 	db := newDatabase(t, `
 		CREATE TABLE plain (id int PRIMARY KEY);
 		CREATE TABLE "Full" (id int PRIMARY KEY);

@@ -18,7 +18,7 @@ import (
 const loopbackHosts = "127.0.0.21,127.0.0.22,127.0.0.23"
 
 func TestInit_AsksForPrefixAndMachinesOfCluster(t *testing.T) {
-	tier.Set(t, tier.Integration)
+	tier.Set(t, tier.Delivery)
 	t.Setenv("PGPASSWORD", "hunter2")
 	unsetenv(t, tokenVariable)
 	url := devtest.Database(t)

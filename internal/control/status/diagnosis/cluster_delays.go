@@ -65,7 +65,7 @@ func unusedTopics(s *api.Status) []api.Condition {
 	}
 
 	text := condition.Text{
-		Detail: "the table was renamed, dropped or routed to a different topic",
+		Detail: "the table was renamed, dropped or routed to a different topic, or its pipeline was dropped",
 		Fix: "if the table was renamed, switch the consumers to the table's new topic, " +
 			"or set 'topic: " + topics[0] + "' in the table's rule\nif the table was dropped, no action is needed",
 	}

@@ -187,7 +187,8 @@ func TestEvaluate_SummarizesClusterHealth(t *testing.T) {
 				{Topic: "new", DelayMS: 1000, Waiting: 1},
 				{Topic: "oldest", DelayMS: 1000, Deserted: true},
 			}}, "Consumers of topic old get no new messages: the table was renamed, " +
-				"dropped or routed to a different topic | if the table was renamed, " +
+				"dropped or routed to a different topic, or its pipeline was dropped | " +
+				"if the table was renamed, " +
 				"switch the consumers to the table's new topic, " +
 				"or set 'topic: old' in the table's rule\nif the table was dropped, no action is needed", 1, false,
 		},
