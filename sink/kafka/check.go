@@ -265,7 +265,7 @@ const maxReplicas = 1000
 // checkTotalPartitions adds up the partitions of the topics that will be created. Hosted Kafka
 // services limit the total, which a dry run per topic does not reveal.
 func (a *topicAdmin) checkTotalPartitions(missing []string, brokers int) []kafkasync.Finding {
-	if len(missing) < 2 {
+	if len(missing) == 0 {
 		return nil
 	}
 
@@ -280,9 +280,10 @@ func (a *topicAdmin) checkTotalPartitions(missing []string, brokers int) []kafka
 	}
 
 	found := finding.OK(finding.TopicPartitions,
-		fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
+		fmt.Sprintf("%s with %s in total will be created; with %s per partition, "+
 			"that is %d partition replicas on every broker",
-			len(missing), partitions, human.PluralizeWithoutCommas(replicas, "replica"), partitions*replicas/brokers))
+			human.PluralizeWithoutCommas(len(missing), "topic"), human.PluralizeWithoutCommas(partitions, "partition"),
+			human.PluralizeWithoutCommas(replicas, "replica"), partitions*replicas/brokers))
 
 	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning

@@ -58,6 +58,9 @@ func TestInit_AsksForPrefixAndMachinesOfCluster(t *testing.T) {
 		t.Errorf("got the rules %+v, want the migrations skipped, and the prefix for the rest", rules)
 	}
 
+	if !strings.Contains(result.Summary, "1 topic with 3 partitions in total") || !strings.Contains(result.Summary, "3 handler calls") {
+		t.Errorf("got the summary %q, want the partitions, and what they allow", result.Summary)
+	}
 	if !strings.Contains(result.Next, "  kafkasync run --node b   # on 127.0.0.22\n") {
 		t.Errorf("got the next steps %q, want a command for each machine", result.Next)
 	}

@@ -2,12 +2,16 @@ package setup
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/lib/finding"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/quote"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
 // Result is the output of init.
@@ -31,6 +35,7 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 	}
 
 	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
+	text.WriteString(d.describePartitions(findings))
 	if d.store != nil {
 		tables := joinFirstFewNames(append([]string{d.store.Table}, d.dependencies...))
 		fmt.Fprintf(&text, "the store %s will be updated whenever rows change in %s\n", d.store.Name, tables)
@@ -61,6 +66,21 @@ func (d *configDraft) buildResult(file string, findings []Finding) *Result {
 		result.Next += d.store.nextSteps(file, d.Nodes, problems, d.unmapped)
 	}
 	return result
+}
+
+// describePartitions says what the first start will create in Kafka. Afterwards, more partitions
+// would move keys.
+func (d *configDraft) describePartitions(findings []Finding) string {
+	total := slicesx.Find(findings, func(f Finding) bool { return f.ID == finding.TopicPartitions && f.Subject == "" })
+	if total == nil {
+		return ""
+	}
+	if !slices.ContainsFunc(d.Rules, func(r draftRule) bool { return !r.Skip && hasWildcard(r.Match) }) {
+		return total.What + "\n"
+	}
+
+	return fmt.Sprintf("%s\na wildcard's small tables get %d partitions, which allow a consumer %[2]d handler calls or processes at once; "+
+		"for more, set kafka.topics.partitions before the first start\n", total.What, kafka.SmallPartitions)
 }
 
 const serverProblems = "Problems found on the servers:"
