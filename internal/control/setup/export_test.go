@@ -59,7 +59,7 @@ func SharedTopics(cfg *config.Config, tables map[string][]string) ([]kafkasync.F
 		if err != nil {
 			return nil, err
 		}
-		all.add(p.Name, found)
+		all.add(p.Name, found, nil)
 	}
 	return all.sharedTopicWarnings(cfg), nil
 }
