@@ -256,7 +256,7 @@ func (r *reader) readConfig(root field) *Config {
 		NodeID:  "a",
 		Cluster: Cluster{ElectionTimeout: defaultElectionTimeout},
 		HTTP:    HTTP{Listen: "127.0.0.1:7480"},
-		Kafka:   kafka.Config{Topics: kafka.Topics{Create: true, Partitions: 12}},
+		Kafka:   kafka.Config{Topics: kafka.Topics{Create: true}},
 	}
 
 	if t, ok := o.readString("name"); ok {

@@ -125,7 +125,7 @@ func TestLoad_ReadsFullExampleFile(t *testing.T) {
 
 	expect(t, "kafka", c.Kafka, kafka.Config{
 		Brokers: []string{"127.0.0.1:9092"},
-		Topics:  kafka.Topics{Create: true, Partitions: 12, Replication: -1, Delay: 5 * time.Minute},
+		Topics:  kafka.Topics{Create: true, Replication: -1, Delay: 5 * time.Minute},
 	})
 
 	expect(t, "postgres", c.Pipelines[0].Postgres, postgres.Config{
@@ -152,7 +152,7 @@ func TestParse_AppliesDefaults(t *testing.T) {
 	expect(t, "cluster", c.Cluster, config.Cluster{ElectionTimeout: 500 * time.Millisecond})
 	expect(t, "http", c.HTTP, config.HTTP{Listen: "127.0.0.1:7480"})
 	expect(t, "topics", c.Kafka.Topics,
-		kafka.Topics{Create: true, Partitions: 12, Delay: 5 * time.Minute})
+		kafka.Topics{Create: true, Delay: 5 * time.Minute})
 
 	expect(t, "slot", c.Pipelines[0].Postgres.Slot, "kafkasync_shop")
 	expect(t, "publication", c.Pipelines[0].Postgres.Publication, "kafkasync_shop")
