@@ -36,6 +36,9 @@ func PatternOf(table string) string {
 	return glob.Escape(quoteIfNeeded(schema) + "." + quoteIfNeeded(name))
 }
 
+// DeletesCommand lists all withheld deletes, each with the command that approves it.
+const DeletesCommand = "kafkasync deletes"
+
 // BackfillCommand returns the command that resends only this table.
 func BackfillCommand(pipeline, table string) string {
 	return quote.Kafkasync("backfill start", pipeline).WithFlag("--table", PatternOf(table)).String()

@@ -38,7 +38,8 @@ func newBackfillStartCmd() *cobra.Command {
 load or check an index. Live changes from the WAL or binlog take priority.
 A final message, the sweep, lets stores and consumers delete the rows that are no longer
 in the table. With --id, only those ids are published, even if their rows do not exist.
-Without --where, --id and --for, this approves the deletes that the delete guard withholds.
+Without --where, --id, --for and --guarded, this approves the deletes that the delete guard
+withholds. If the same backfill is still unfinished, it starts over.
 The backfill resumes automatically after an outage of nodes, the database or Kafka.`,
 		Example: `  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill start shop --table 'public.*' --rate 5000
@@ -82,6 +83,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 		"other consumers skip them if they use the Go library")
 	flags.IntVar(&request.Rate, "rate", 0, "publish at most `N` rows per second for each table; "+
 		"the rate never exceeds backfill_rate in the config file")
+	flags.BoolVar(&request.Guarded, "guarded", false, "approve no deletes: the delete guard applies to this backfill")
 	flags.BoolVarP(&follow, "watch", "w", false, "show progress until the backfill ends")
 	return cmd
 }
@@ -115,7 +117,7 @@ func newBackfillListCmd() *cobra.Command {
 				return writeJSON(cmd.OutOrStdout(), api.EmptyIfNil(status.Backfills))
 			}
 			escapeNewlines(&status)
-			return writeBackfills(cmd.OutOrStdout(), &status, time.Now())
+			return writeBackfills(cmd.OutOrStdout(), &status)
 		}),
 	}
 
@@ -126,23 +128,39 @@ func newBackfillListCmd() *cobra.Command {
 }
 
 func newBackfillActionCmd(action, short, long string) *cobra.Command {
-	return asAdminAPICommand(&cobra.Command{
+	var group string
+
+	cmd := asAdminAPICommand(&cobra.Command{
 		Use:     action + " ID",
 		Short:   short,
 		Long:    long,
-		Example: "  kafkasync backfill " + action + " 7",
-		Args:    requireArgs("ID"),
-		PreRunE: func(_ *cobra.Command, args []string) error {
+		Example: "  kafkasync backfill " + action + " 7\n  kafkasync backfill " + action + " --for indexer",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if group != "" {
+				return cobra.NoArgs(cmd, args)
+			}
+			if err := requireArgs("ID")(cmd, args); err != nil {
+				return err
+			}
+
 			if _, err := strconv.ParseUint(args[0], 10, 64); err != nil {
 				return usageErrorf("%q is not a backfill ID: 'kafkasync backfill list' shows the IDs", args[0])
 			}
 			return nil
 		},
-	}, nil, func(args []string) (string, any) { return "/api/backfills/" + args[0] + "/" + action, struct{}{} })
+	}, nil, func(args []string) (string, any) {
+		if group != "" {
+			return "/api/backfills/" + action, api.ChangeBackfillState{For: group}
+		}
+		return "/api/backfills/" + args[0] + "/" + action, struct{}{}
+	})
+
+	cmd.Flags().StringVar(&group, "for", "", action+" all unfinished backfills for consumer `NAME`, in place of an ID")
+	return cmd
 }
 
 // formatProgressLine formats a backfill as one line, with a progress bar if the row count is known.
-func formatProgressLine(b *api.Backfill, now time.Time) string {
+func formatProgressLine(b *api.Backfill) string {
 	const width = 24
 	share := b.Share()
 	line := fmt.Sprintf("%s  %s  %s", b.Table, b.State, b.Progress())
@@ -152,7 +170,7 @@ func formatProgressLine(b *api.Backfill, now time.Time) string {
 		line = fmt.Sprintf("%s  [%s] %3.0f%%  %s", b.Table, bar, 100*share, b.Progress())
 	}
 
-	if left := formatRateAndTimeLeft(b, now); left != "" {
+	if left := formatRateAndTimeLeft(b); left != "" {
 		line += "  " + left
 	}
 	if b.Error != "" {
@@ -161,21 +179,21 @@ func formatProgressLine(b *api.Backfill, now time.Time) string {
 	return line
 }
 
-// formatRateAndTimeLeft returns the average rate and the estimated remaining time; "" if they are
+// formatRateAndTimeLeft returns the rate and the estimated remaining time; "" if they are
 // unknown.
-func formatRateAndTimeLeft(b *api.Backfill, now time.Time) string {
-	pace, left := b.RateAndTimeLeft(now)
+func formatRateAndTimeLeft(b *api.Backfill) string {
+	left := b.TimeLeft()
 	if left == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s rows/s, %s left", human.WithCommas(int64(pace)), human.Duration(left.Round(time.Second).Milliseconds()))
+	return fmt.Sprintf("%s rows/s, %s left", human.WithCommas(int64(b.RowsPerSecond)), human.Duration(left.Round(time.Second).Milliseconds()))
 }
 
 // writeBackfills prints all backfills, and the tables whose backfill has not started yet.
-func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
+func writeBackfills(w io.Writer, s *api.Status) error {
 	var text strings.Builder
 	if len(s.Backfills) > 0 {
-		appendTable(&text, backfillTableRows(s.Backfills, now))
+		appendTable(&text, backfillTableRows(s.Backfills))
 	}
 	text.WriteString(formatUnstartedBackfills(s))
 	if text.Len() == 0 {
@@ -211,20 +229,18 @@ func formatUnstartedBackfills(s *api.Status) string {
 	return "The backfill of " + human.ListUpTo(tables, 3) + " has not started yet.\n"
 }
 
-func backfillTableRows(all []api.Backfill, now time.Time) [][]string {
+func backfillTableRows(all []api.Backfill) [][]string {
 	rows := [][]string{{"BACKFILL", "PIPELINE", "TABLE", "WHY", "STATE", "ROWS", ""}}
 	for i := range all {
 		b := &all[i]
-		note := formatRateAndTimeLeft(b, now)
+		note := formatRateAndTimeLeft(b)
 		if b.Error != "" {
 			note = wrapText(b.Error, 72)
+		} else if b.AwaitsPipeline {
+			note = "its pipeline is not running"
 		}
 
-		table := api.TableLabel(b.Table, b.Count)
-		if b.For != "" {
-			table += " for " + b.For
-		}
-		rows = append(rows, []string{strconv.FormatUint(b.ID, 10), b.Pipeline, table, b.TriggerText(), b.Shown(), b.Progress(), note})
+		rows = append(rows, []string{strconv.FormatUint(b.ID, 10), b.Pipeline, b.Label(), b.TriggerText(), b.Shown(), b.Progress(), note})
 	}
 	return rows
 }

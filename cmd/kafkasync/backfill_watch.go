@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/api/client"
@@ -104,7 +103,7 @@ func (w *backfillWatcher) printProgress(all []api.Backfill, footer string) error
 			text.WriteString(string(line) + "\n")
 		} else {
 			escapeNewlines(b)
-			text.WriteString(formatProgressLine(b, time.Now()) + "\n")
+			text.WriteString(formatProgressLine(b) + "\n")
 		}
 	}
 

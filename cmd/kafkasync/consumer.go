@@ -324,7 +324,7 @@ func newConsumerRebuildCmd() *cobra.Command {
 messages are addressed to this consumer; other consumers skip them if they use the Go
 library. The consumer receives a message for every row. If the consumer sets Sync.Stale
 (Go library), it also removes the rows that no longer exist, unless the delete guard
-is withholding their deletes.`,
+is withholding their deletes. If a rebuild is still unfinished, it starts over.`,
 		Example: `  kafkasync consumer rebuild indexer-2 --watch
   kafkasync consumer rebuild indexer-2 --new --topic products --rate 5000`,
 		Args:              requireArgs("NAME"),
@@ -357,7 +357,7 @@ is withholding their deletes.`,
 			case g.asJSON:
 				return writeJSON(cmd.OutOrStdout(), begun)
 			}
-			return writeTable(cmd.OutOrStdout(), backfillTableRows(begun, time.Now()))
+			return writeTable(cmd.OutOrStdout(), backfillTableRows(begun))
 		},
 	}
 

@@ -91,7 +91,7 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 		newInitCmd(), newCheckCmd(), newRunCmd(), newRunStoresCmd(), newReloadCmd(),
 		newStatusCmd(), newEventsCmd(), newAcknowledgeLostMessagesCmd(),
 		newStoreCmd(), newPipelineCmd(), newRecoverCmd(), newAdoptCmd(), newPositionCmd(),
-		newBackfillCmd(), newGapCmd(), newTableCmd(), newMemberCmd(),
+		newBackfillCmd(), newDeletesCmd(), newGapCmd(), newTableCmd(), newMemberCmd(),
 		newConsumeCmd(), newConsumerCmd(), newDLQCmd(),
 		newDemoCmd(), newVersionCmd(), newManPagesCmd(),
 	)

@@ -45,7 +45,8 @@ func writeStatus(w io.Writer, s api.Status, allTables bool, now time.Time) error
 	}
 
 	appendDelayTable(&text, s.Delays, now)
-	appendTableIfNotEmpty(&text, backfillTableRows(activeBackfills(s.Backfills), now))
+	appendTableIfNotEmpty(&text, backfillTableRows(activeBackfills(s.Backfills)))
+	appendTableIfNotEmpty(&text, deletesTableRows(s.WithheldDeletes))
 	appendTableIfNotEmpty(&text, gapTableRows(slicesx.WithoutFunc(s.Gaps, func(g api.Gap) bool {
 		return g.IsInitialSnapshot() || g.ShouldListAsProblem()
 	})))
@@ -199,7 +200,7 @@ func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline
 	if p.MessagesPerSecond != nil {
 		fmt.Fprintf(text, "  published: %s messages/s\n", human.FormatRate(*p.MessagesPerSecond))
 	}
-	for _, a := range health.PipelineProgressLines(s, p, now) {
+	for _, a := range health.PipelineProgressLines(s, p) {
 		line := a.Text
 		if a.Left != "" {
 			line += ", " + a.Left + " left"

@@ -210,7 +210,8 @@ func (f *filler) checkSwitchIsSafe(ctx context.Context, next, former *record.Gen
 	case err != nil && !errors.Is(err, target.ErrDataLost):
 		return err
 	case record.HoldSwitch.Withholds(had, has):
-		return record.NewDeleteGuardError(condition.HeldSwitch, name, fmt.Sprintf("the new index has only %d documents instead of %d", has, had))
+		what := fmt.Sprintf("the new index has only %d documents instead of %d", has, had)
+		return record.NewDeleteGuardError(condition.HeldSwitch, condition.LossOf(had, has), what)
 	case next.HasManyRejections(has) && !former.HasManyRejections(had) && had > 0:
 		return condition.Mark(condition.HeldSwitch, condition.NeedsApproval, new(kafkasync.Fault{
 			Class: kafkasync.Wait,

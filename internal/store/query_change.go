@@ -121,7 +121,10 @@ func (s *Store) checkNewQueryKeepsMostDocs(ctx context.Context, former *record.G
 		return nil, err
 	}
 	what := fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)
-	return record.NewDeleteGuardError(condition.HeldQuery, s.cfg.Name, what), nil
+	if reader == nil { // the count of the former query has stopped early
+		had = max(had, tableRows)
+	}
+	return record.NewDeleteGuardError(condition.HeldQuery, condition.LossOf(had, has), what), nil
 }
 
 // documentFieldNames returns the sorted field names of a definition's documents.

@@ -4,15 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/cluster"
+	"github.com/kafkasync/kafkasync/internal/control/raftstore"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/supervisor"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -55,26 +56,59 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 		}
 	}
 
-	started, err := m.Backfills.StartBackfills(ctx, names, cmd)
+	result, err := startBackfills(ctx, m, names, cmd)
 	if err != nil {
 		return api.Result{}, err
 	}
 
-	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows the progress.", cluster.FormatTableNames(names))
+	text := fmt.Sprintf("The rows of %s will be published. %s the progress.", cluster.FormatTableNames(names), whereListed)
 	if maxRate := m.Backfills.Rate; maxRate > 0 && cmd.Rate > maxRate {
 		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", maxRate)
 	}
+	result.Text = human.Join(" ", text, result.Warning)
+	return result, nil
+}
 
-	result := api.Result{Done: true, Text: text}
-	withheld := view.WithheldTables()
-	if affected := slicesx.Filter(names, func(table string) bool { return withheld[table] }); len(affected) > 0 {
-		result.Warning = describeWithheldDeletes(started[0].Kind, affected)
-		result.Text = strings.TrimSpace(text + " " + result.Warning)
+// whereListed begins a sentence for those who gave a command, whether in a shell or in a browser.
+const whereListed = "The status page and 'kafkasync backfill list' show"
+
+// startBackfills returns a result without its Text.
+func startBackfills(ctx context.Context, m *supervisor.Pipeline, tables []string, cmd api.StartBackfill) (api.Result, error) {
+	kind := backfill.KindOfOrder(cmd.Where, cmd.IDs, cmd.For)
+	withheld := new(m.Backfills.View()).WithheldTables()
+	affected := slicesx.Filter(tables, func(table string) bool { return withheld[table] })
+
+	if cmd.Guarded && kind == backfill.Resend && len(affected) > 0 {
+		return api.Result{}, api.Refuse(api.Conflict, "the delete guard is withholding the deletes of "+cluster.FormatTableNames(affected)+
+			", and this backfill would carry them out", "", "restore the rows, or approve the deletes: "+source.DeletesCommand)
 	}
-	for i := range started {
-		result.Backfills = append(result.Backfills, status.BackfillOf(m.Name, &started[i]))
+
+	started, err := m.Backfills.StartBackfills(ctx, tables, cmd)
+	if err != nil {
+		return api.Result{}, err
+	}
+
+	result := api.Result{Done: true, Backfills: backfillsOf(m, started), Warning: describeRestarts(started)}
+	if len(affected) > 0 {
+		result.Warning = human.Join(" ", result.Warning, describeWithheldDeletes(kind, affected))
 	}
 	return result, nil
+}
+
+func backfillsOf(m *supervisor.Pipeline, started []raftstore.Started) []api.Backfill {
+	return slicesx.Map(started, func(one raftstore.Started) api.Backfill { return status.BackfillOf(m.Name, &one.Backfill) })
+}
+
+// describeRestarts says which backfills a command has repeated; "" if none.
+func describeRestarts(started []raftstore.Started) string {
+	switch again := slicesx.Filter(started, func(one raftstore.Started) bool { return one.StartsOver }); len(again) {
+	case 0:
+		return ""
+	case 1:
+		return fmt.Sprintf("Backfill %d of %s was not finished, and starts over.", again[0].ID, again[0].Table)
+	default:
+		return human.Pluralize(len(again), "backfill") + " of these rows were not finished, and start over."
+	}
 }
 
 // describeWithheldDeletes says what a new backfill does to tables whose sweep is withheld.
@@ -87,7 +121,7 @@ func describeWithheldDeletes(kind backfill.Kind, tables []string) string {
 			"all stores and consumers will remove the rows that are missing from " + names + "."
 	case backfill.Rebuild:
 		return "The delete guard is withholding the deletes of " + names + ". " +
-			"The consumer gets the rows that exist, and keeps the missing ones until you approve their deletes: see 'kafkasync status'."
+			"The consumer gets the rows that exist, and keeps the missing ones until you approve their deletes: see '" + source.DeletesCommand + "'."
 	default:
 		return ""
 	}
@@ -117,6 +151,13 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 		return api.Result{}, err
 	}
 
+	if cmd.For != "" {
+		return op.changeBackfillsFor(ctx, cmd)
+	}
+	return op.changeOneBackfill(ctx, cmd)
+}
+
+func (op *Operator) changeOneBackfill(ctx context.Context, cmd api.ChangeBackfillState) (api.Result, error) {
 	for tries := 0; ; tries++ {
 		m, bf := op.findBackfill(cmd.ID)
 		if m == nil {
@@ -127,7 +168,7 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 		// Table is empty if the stored backfill cannot be decoded. Such a backfill shows as failed,
 		// but must not be changed.
 		failed := bf.State == backfill.Failed && bf.Table != ""
-		if bf.State != backfill.Running && bf.State != backfill.Paused && (!failed || cmd.Do != "cancel") {
+		if !bf.IsUnfinished() && (!failed || cmd.Do != "cancel") {
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", cmd.ID, bf.State), "",
 				"start a new backfill: 'kafkasync backfill start'")
 		}
@@ -178,10 +219,8 @@ func (op *Operator) changeBackfillState(ctx context.Context, cmd api.ChangeBackf
 
 func (op *Operator) findBackfill(id uint64) (*supervisor.Pipeline, backfill.Backfill) {
 	for i := range op.Pipelines {
-		for _, bf := range op.Pipelines[i].Backfills.View().Backfills {
-			if bf.ID == id {
-				return &op.Pipelines[i], bf
-			}
+		if bf, found := op.Pipelines[i].Backfills.Find(id); found {
+			return &op.Pipelines[i], bf
 		}
 	}
 	return nil, backfill.Backfill{}

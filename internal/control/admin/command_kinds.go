@@ -35,6 +35,8 @@ func commandKinds() []commandKind {
 		newCommandKind("gap/close", (*Operator).closeGaps, nil),
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
 		newCommandKind("consumer/forget", (*Operator).forgetConsumer, nil),
+		newCommandKind("consumer/rebuild", (*Operator).rebuildConsumer, nil),
+		newCommandKind("deletes", (*Operator).decideDeletes, nil),
 
 		newStoreCommandKind("store/steer", Stores.ExecuteStoreCommand),
 		newStoreCommandKind("store/wait", Stores.Wait),

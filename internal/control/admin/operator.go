@@ -34,6 +34,8 @@ type Operator struct {
 	Logger     *slog.Logger
 	Kafka      *Kafka // nil with the embedded broker
 
+	// ClusterStatus returns the status of the cluster, if this node is the leader.
+	ClusterStatus func(context.Context) (api.Status, error)
 	// RefuseUnknownGroup returns a fault if Kafka has no such consumer group. It may be nil.
 	RefuseUnknownGroup func(ctx context.Context, name string) *kafkasync.Fault
 

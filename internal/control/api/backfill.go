@@ -35,6 +35,14 @@ type Backfill struct {
 	Recent *RecentStage `json:"recent,omitempty"`
 	// Count is the number of tables, if Table is a pattern: see Status.Summarized.
 	Count int `json:"count,omitempty"`
+
+	IDs int `json:"ids,omitempty"` // how many ids it publishes, if an operator has named them
+	// RowsPerSecond is the rate since the backfill last began to work; absent if unknown.
+	RowsPerSecond float64 `json:"rows_per_second,omitempty"`
+	// AwaitsPipeline is set if State is running, but the pipeline is paused, waiting or stopped.
+	AwaitsPipeline bool `json:"awaits_pipeline,omitempty"`
+	// Withheld is set if the rows are sent, and the delete guard withholds the sweep.
+	Withheld bool `json:"withheld,omitempty"`
 }
 
 // WhyRebuild is the Why of a backfill that the leader has started for one consumer.
@@ -46,10 +54,10 @@ type RecentStage struct {
 	Done bool  `json:"done"`
 }
 
-// Shown returns the state for display. A running backfill that is blocked by an error is shown as
-// "waiting".
+// Shown returns the state for display. A running backfill that is blocked by an error, or by its
+// pipeline, is shown as "waiting".
 func (b *Backfill) Shown() string {
-	if b.State == "running" && b.Error != "" {
+	if b.State == "running" && (b.Error != "" || b.AwaitsPipeline) {
 		return "waiting"
 	}
 	return b.State
@@ -63,12 +71,49 @@ func (b *Backfill) TriggerText() string {
 	return b.Why
 }
 
-// Share returns the fraction of the table that has been published, from 0 to 1; -1 if unknown.
+// IsUnfinished reports whether the backfill is running or paused.
+func (b *Backfill) IsUnfinished() bool { return b.State == "running" || b.State == "paused" }
+
+// IsRebuild reports whether the backfill sends a whole table to one consumer group.
+func (b *Backfill) IsRebuild() bool { return b.For != "" && b.Where == "" && b.IDs == 0 }
+
+// Selection says which rows the backfill publishes, such as "where id < 5"; "" for all.
+func (b *Backfill) Selection() string {
+	const maxRunes = 200
+
+	switch {
+	case b.Where != "":
+		return "where " + human.Abbreviate(b.Where, maxRunes)
+	case b.IDs > 0:
+		return "with " + human.Pluralize(b.IDs, "id")
+	}
+	return ""
+}
+
+// Label names the backfill's tables, with its Selection and its consumer.
+func (b *Backfill) Label() string {
+	label := human.Join(" ", TableLabel(b.Table, b.Count), b.Selection())
+	if b.For != "" {
+		label += " for " + b.For
+	}
+	return label
+}
+
+// wantedRows estimates how many rows the backfill publishes in all; -1 if unknown. The size of the
+// table says nothing about the rows that a condition or a partition selects.
+func (b *Backfill) wantedRows() int64 {
+	if b.Where != "" || b.Why == "partition" {
+		return -1
+	}
+	return b.Total
+}
+
+// Share returns the fraction of the rows that has been published, from 0 to 1; -1 if unknown.
 func (b *Backfill) Share() float64 {
 	switch {
 	case b.State == "done":
 		return 1
-	case b.Total <= 0, b.Recent != nil && !b.Recent.Done:
+	case b.wantedRows() <= 0, b.Withheld, b.Recent != nil && !b.Recent.Done:
 		return -1
 	}
 	return min(1, float64(b.Rows)/float64(b.Total))
@@ -77,7 +122,7 @@ func (b *Backfill) Share() float64 {
 // Progress formats the published and the estimated total rows, as in "120 of about 500 rows".
 func (b *Backfill) Progress() string {
 	text := human.WithCommas(b.Rows) + " rows"
-	if b.Total > b.Rows {
+	if b.wantedRows() > b.Rows && !b.Withheld {
 		text = human.WithCommas(b.Rows) + " of about " + human.WithCommas(b.Total) + " rows"
 	}
 	switch {
@@ -89,14 +134,13 @@ func (b *Backfill) Progress() string {
 	return text
 }
 
-// RateAndTimeLeft returns the average rows per second, and the remaining time at that rate; both
-// are 0 if unknown.
-func (b *Backfill) RateAndTimeLeft(now time.Time) (perSecond float64, left time.Duration) {
-	if b.State != "running" || b.Why == "refresh" || b.Began == nil || b.Rows == 0 || b.Total <= b.Rows {
-		return 0, 0
+// TimeLeft returns the remaining time at the rate RowsPerSecond; 0 if unknown.
+func (b *Backfill) TimeLeft() time.Duration {
+	left := b.wantedRows() - b.Rows
+	if b.Shown() != "running" || b.Why == "refresh" || b.RowsPerSecond <= 0 || left <= 0 {
+		return 0
 	}
-	took := now.Sub(*b.Began)
-	return float64(b.Rows) / max(took.Seconds(), 1), time.Duration(float64(took) * float64(b.Total-b.Rows) / float64(b.Rows))
+	return time.Duration(float64(left) / b.RowsPerSecond * float64(time.Second))
 }
 
 // StartBackfill starts a backfill of each table that matches.
@@ -109,12 +153,21 @@ type StartBackfill struct {
 
 	IDs []string `json:"ids,omitempty"` // message keys to publish, whether or not their rows exist
 	New bool     `json:"new,omitempty"` // For may name a consumer group that does not exist yet
+	// Guarded keeps the delete guard on a backfill of a whole table for all consumers.
+	Guarded bool `json:"guarded,omitempty"`
+}
+
+// RebuildConsumer starts a backfill of each table that a consumer reads, for that consumer.
+type RebuildConsumer struct {
+	Group string `json:"group"`
 }
 
 // ChangeBackfillState pauses, resumes or cancels a backfill.
 type ChangeBackfillState struct {
 	ID uint64 `json:"id"`
 	Do string `json:"do"` // pause, resume or cancel
+	// For selects all unfinished backfills for a consumer group, in place of ID.
+	For string `json:"for,omitempty"`
 }
 
 // CloseGap deletes a table's gaps (records of missed changes) after an operator has resolved them.

@@ -105,7 +105,8 @@ type Reload struct {
 type Result struct {
 	Done bool   `json:"done"` // false: a dry run; nothing was changed
 	Text string `json:"text"` // a description of what was done, or would be
-	// Warning repeats the part of Text that says what "backfill start" does to withheld deletes.
+	// Warning repeats the part of Text that says what "backfill start" does to running backfills,
+	// and to withheld deletes.
 	Warning string `json:"warning,omitempty"`
 	// Gaps lists the gaps (ranges of missed changes) that the command recorded. An open-ended gap
 	// will end at the next position that the pipeline commits. In a dry run of CloseGap, the field

@@ -71,7 +71,7 @@ func (b StartBackfill) CommandLine() string {
 		line = line.WithFlagIf(true, quote.Flag("--id", id)) // an id may be empty
 	}
 
-	line = line.WithFlag("--for", b.For).WithFlagIf(b.New, "--new")
+	line = line.WithFlag("--for", b.For).WithFlagIf(b.New, "--new").WithFlagIf(b.Guarded, "--guarded")
 	if b.Rate != 0 {
 		line = line.WithFlag("--rate", strconv.Itoa(b.Rate))
 	}
@@ -79,7 +79,15 @@ func (b StartBackfill) CommandLine() string {
 }
 
 // CommandLine implements Command.
+func (r RebuildConsumer) CommandLine() string {
+	return quote.Kafkasync("consumer rebuild", r.Group).String()
+}
+
+// CommandLine implements Command.
 func (s ChangeBackfillState) CommandLine() string {
+	if s.For != "" {
+		return quote.Kafkasync("backfill", s.Do).WithFlag("--for", s.For).String()
+	}
 	return quote.Kafkasync("backfill", s.Do, strconv.FormatUint(s.ID, 10)).String()
 }
 

@@ -41,6 +41,8 @@ type Status struct {
 	ExpiredConsumers []ExpiredConsumer `json:"expired_consumers,omitempty"`
 	// UncheckedConsumers is absent if the leader has checked all consumer groups.
 	UncheckedConsumers *UncheckedConsumers `json:"unchecked_consumers,omitempty"`
+	// WithheldDeletes is absent if no deletes await an approval.
+	WithheldDeletes []WithheldDeletes `json:"withheld_deletes,omitempty"`
 }
 
 // Cluster is the leader's view of the cluster. If there is no leader, it is the view of the
@@ -273,6 +275,8 @@ type Consumer struct {
 
 	Stalled     *StalledMessage `json:"stalled,omitempty"`      // absent while IdleSeconds is 0
 	DeadLetters []DeadLetters   `json:"dead_letters,omitempty"` // absent unless it reports such a topic
+	// Rebuild is the Backfill.Shown of the backfills that send it whole tables; absent without one.
+	Rebuild string `json:"rebuild,omitempty"`
 }
 
 // MostLaggingConsumers returns the consumers to display, and the number omitted. If there are too

@@ -185,6 +185,9 @@ type ManageStore struct {
 	Do     string `json:"do"`     // rebuild, verify, retry, adopt or drop
 	Repair bool   `json:"repair"` // verify also repairs the differences
 	DryRun bool   `json:"dry_run"`
+
+	// Only limits adopt to some deletes. The leader sets it for a DecideDeletes.
+	Only *WithheldDeletes `json:"-"`
 }
 
 // WaitForStore is the command that waits until all earlier database commits are searchable in a

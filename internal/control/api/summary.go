@@ -219,6 +219,7 @@ func summarizeBackfills(backfills []Backfill) []Backfill {
 		sum.Count = len(group)
 		sum.Total = -1
 		sum.Recent = nil
+		sum.RowsPerSecond = 0
 
 		for _, b := range group[1:] {
 			sum.Rows += b.Rows

@@ -129,6 +129,10 @@ func (s *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 		}
 	}
 
+	if s.known.Next != nil {
+		text = "The store was already loading: that progress is discarded, and the load starts over. " + text
+	}
+
 	return s.applyUnlessDryRun(ctx, fmt.Sprintf(text, s.Store)+" "+whereShown+" the progress.", func(r *record.Record) {
 		newest := r.NewestGeneration()
 		newest.OrderRebuild()
@@ -254,6 +258,9 @@ func (s *storeCommand) cleanUpGenerations(ctx context.Context, generations []str
 // adopt implements 'store adopt', which approves the first of a store's holds.
 func (s *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	holds := s.known.Holds(s.conditions, s.live)
+	if s.Only != nil {
+		return s.approveDeletes(ctx, holds)
+	}
 	if len(holds) == 0 {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+s.Store+" is not waiting for a confirmation", "",
 			"'kafkasync store list' shows the state of the store")

@@ -206,7 +206,7 @@ func (c *storeCoordinator) maySweepStaleDocuments(gen *record.Generation, rows i
 	if gen.Adopt || c.cfg.Ephemeral || !hold.Withholds(had, rows) {
 		return true, nil
 	}
-	return false, record.NewDeleteGuardError(condition.HeldSweep, c.name, fmt.Sprintf("%s has shrunk from %s to %s rows",
+	return false, record.NewDeleteGuardError(condition.HeldSweep, condition.LossOf(had, rows), fmt.Sprintf("%s has shrunk from %s to %s rows",
 		gen.Definition.Table, human.WithCommas(had), human.WithCommas(rows)))
 }
 

@@ -136,6 +136,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Roster:     consumers,
 		Kafka:      n.kafkaForOperator(),
 
+		ClusterStatus:      n.report.ClusterStatus,
 		RefuseUnknownGroup: parts.RefuseUnknownGroup,
 	}
 	n.handover = &leadershipHandover{report: n.report, transfer: n.raft.TransferLeadership, log: log}

@@ -2,7 +2,9 @@ package raftstore
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -17,10 +19,24 @@ import (
 // entries in one batch, so thousands take only a second or two.
 const maxConcurrentStarts = 64
 
+// Started is a backfill that a command has stored.
+type Started struct {
+	backfill.Backfill
+
+	StartsOver bool // it has replaced an unfinished backfill of the same rows, and has its ID
+}
+
 // StartBackfills stores a requested backfill for each of the tables. It continues if ctx is
 // canceled, so that a client that disconnects does not leave only some of them started.
-func (repo *Repository) StartBackfills(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
-	return repo.startEach(ctx, tables, backfill.Backfill{
+func (repo *Repository) StartBackfills(ctx context.Context, tables []string, o api.StartBackfill) ([]Started, error) {
+	approved := map[string][]source.Gap{}
+	if !o.Guarded {
+		for _, g := range repo.View().Gaps {
+			approved[g.Table] = append(approved[g.Table], g)
+		}
+	}
+
+	return repo.startEach(ctx, tables, approved, backfill.Backfill{
 		Kind:  backfill.KindOfOrder(o.Where, o.IDs, o.For),
 		Where: o.Where,
 		IDs:   slicesx.Distinct(o.IDs),
@@ -29,24 +45,37 @@ func (repo *Repository) StartBackfills(ctx context.Context, tables []string, o a
 	})
 }
 
+// ApproveLosses resends tables whose sweep is withheld. The delete guard withholds the new sweep
+// too, if its table has had another gap.
+func (repo *Repository) ApproveLosses(ctx context.Context, losses []backfill.Loss) ([]Started, error) {
+	approved := map[string][]source.Gap{}
+	for _, loss := range losses {
+		approved[loss.Table] = loss.Gaps
+	}
+	return repo.startEach(ctx, slices.Sorted(maps.Keys(approved)), approved, backfill.Backfill{Kind: backfill.Resend})
+}
+
 // StartRebuild is StartBackfills for the automatic rebuild of a consumer group.
 func (repo *Repository) StartRebuild(ctx context.Context, kind backfill.Kind, group string, tables []string) error {
-	_, err := repo.startEach(ctx, tables, backfill.Backfill{Kind: kind, For: group})
+	_, err := repo.startEach(ctx, tables, nil, backfill.Backfill{Kind: kind, For: group})
 	return err
 }
 
-func (repo *Repository) startEach(ctx context.Context, tables []string, template backfill.Backfill) ([]backfill.Backfill, error) {
+// startEach stores the template for each table. approved holds the Backfill.Approves of a Resend.
+func (repo *Repository) startEach(
+	ctx context.Context, tables []string, approved map[string][]source.Gap, template backfill.Backfill,
+) ([]Started, error) {
 	template.State = backfill.Running
 
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 
-	gaps := map[string][]source.Gap{}
-	for _, g := range repo.View().Gaps {
-		gaps[g.Table] = append(gaps[g.Table], g)
-	}
+	// Otherwise two equal commands would each find no backfill to replace.
+	repo.starting.Lock()
+	defer repo.starting.Unlock()
+	repeated := repo.repeatedBy(&template)
 
-	started := make([]backfill.Backfill, len(tables))
+	started := make([]Started, len(tables))
 	errs := make([]error, len(tables))
 	free := make(chan struct{}, maxConcurrentStarts)
 	var storing sync.WaitGroup
@@ -57,9 +86,9 @@ func (repo *Repository) startEach(ctx context.Context, tables []string, template
 			bf := template
 			bf.Table = table
 			if bf.Kind == backfill.Resend {
-				bf.Approves = append([]source.Gap{}, gaps[table]...)
+				bf.Approves = append([]source.Gap{}, approved[table]...)
 			}
-			started[i], errs[i] = repo.Save(ctx, bf, nil)
+			started[i], errs[i] = repo.startOrReplace(ctx, bf, repeated[table])
 		})
 	}
 	storing.Wait()
@@ -72,6 +101,46 @@ func (repo *Repository) startEach(ctx context.Context, tables []string, template
 		return nil, cluster.RefusalIfNoLeader(failed[0])
 	default:
 		return nil, fmt.Errorf("%d of %d backfills could not be started (the others are running): %w", len(failed), len(tables), failed[0])
+	}
+}
+
+// repeatedBy returns, by table, the ID of the unfinished backfill that an operator's order repeats.
+func (repo *Repository) repeatedBy(order *backfill.Backfill) map[string]uint64 {
+	ids := map[string]uint64{}
+	if order.Kind.Why() != backfill.WhyOrder {
+		return ids
+	}
+
+	all := repo.View().Backfills
+	for i := range all {
+		b := &all[i]
+		isAlike := b.Kind == order.Kind || b.Kind == backfill.AutoRebuild && order.Kind == backfill.Rebuild
+		hasSameRows := b.Where == order.Where && slices.Equal(b.IDs, order.IDs) && b.Tenants == nil
+
+		if isAlike && hasSameRows && b.For == order.For && b.IsUnfinished() {
+			ids[b.Table] = b.ID
+		}
+	}
+	return ids
+}
+
+// startOrReplace stores bf in place of the backfill with an ID, if that is still unfinished. To let
+// the earlier one continue would not do: the operator may have changed rows that it has passed.
+func (repo *Repository) startOrReplace(ctx context.Context, bf backfill.Backfill, id uint64) (Started, error) {
+	for {
+		next := bf
+		earlier, found := repo.Find(id)
+		startsOver := found && earlier.IsUnfinished()
+		if startsOver {
+			next.ID, next.Revision = earlier.ID, earlier.Revision
+			next.Kind = earlier.Kind
+			next.Withheld = earlier.Withheld
+		}
+
+		stored, err := repo.Save(ctx, next, nil)
+		if !errors.Is(err, backfill.ErrChanged) || !startsOver { // the earlier one saves its progress every second
+			return Started{stored, startsOver}, err
+		}
 	}
 }
 

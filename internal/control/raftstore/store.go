@@ -2,6 +2,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/backfill"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
+	"github.com/kafkasync/kafkasync/internal/lib/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -31,6 +33,8 @@ type Repository struct {
 	Pacing   backfill.Pacing
 	Raft     Raft
 
+	starting wait.Mutex // see startEach
+
 	mu      sync.Mutex
 	stored  []raftstate.Backfill // the last argument of Decode
 	decoded []backfill.Backfill  // its result
@@ -44,6 +48,20 @@ func (repo *Repository) View() backfill.View {
 		}
 	}
 	return backfill.View{}
+}
+
+// Find returns the backfill with an ID.
+func (repo *Repository) Find(id uint64) (_ backfill.Backfill, found bool) {
+	if id == 0 {
+		return backfill.Backfill{}, false
+	}
+
+	all := repo.View().Backfills
+	at, found := slices.BinarySearchFunc(all, id, func(b backfill.Backfill, id uint64) int { return cmp.Compare(b.ID, id) })
+	if !found {
+		return backfill.Backfill{}, false
+	}
+	return all[at], true
 }
 
 // Decode returns the stored backfills. It decodes only those that have changed since the last call,

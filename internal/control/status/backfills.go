@@ -37,6 +37,7 @@ func (c *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 		if len(p.Gaps) > 0 {
 			c.addGaps(status, p, all)
 		}
+		status.WithheldDeletes = append(status.WithheldDeletes, withheldSweeps(p.Name, &backfill.View{Backfills: all, Gaps: p.Gaps})...)
 	}
 
 	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
@@ -213,8 +214,8 @@ func GapStatusOf(pipeline string, g source.Gap, mode backfill.AutoStartMode) api
 // repair. The advice depends on the backfill's state, and is "" if there is none.
 func remedyForBackfillState(pipeline string, one *backfill.Backfill) step.List {
 	switch {
-	case one.State == backfill.Canceled && one.Withheld:
-		return "if the missing rows were deleted on purpose, purge them from stores and consumers: " + step.Command(source.BackfillCommand(pipeline, one.Table))
+	case one.State == backfill.Canceled && one.IsSweepWithheld():
+		return "if the missing rows were deleted on purpose, purge them from stores and consumers: " + step.Command(source.DeletesCommand)
 	case one.State == backfill.Canceled: // after a cancel, no backfill starts automatically
 		return step.Command(source.BackfillCommand(pipeline, one.Table))
 	case one.Error != "":
@@ -254,6 +255,8 @@ func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 		Rows:      one.Rows,
 		Total:     max(one.Total, -1),
 		FirstFill: one.IsInitialLoad(),
+		IDs:       len(one.IDs),
+		Withheld:  one.IsSweepWithheld(),
 	}
 
 	if one.Kind == backfill.Summary { // it keeps no estimate

@@ -90,6 +90,7 @@ func (c *Collector) ClusterStatus(ctx context.Context) (api.Status, error) {
 	for i := range status.Stores {
 		status.Stores[i].WritesPerSecond, _ = c.history.rateAndTimeLeft(api.ChartKeyForStore(status.Stores[i].Name))
 	}
+	addWithheldByStores(&status)
 	c.addNodes(ctx, &status, state)
 
 	// If this node stalled during the poll, it has blamed the others, and is no longer the leader.

@@ -100,6 +100,7 @@ type Collector struct {
 	consumers *consumerMonitor
 	unreached atomic.Pointer[Reachability] // see RecordUnreachableServers
 	gapTexts  gapTexts
+	progress  backfillMeter
 
 	kafkaMoved atomic.Pointer[kafkasync.Fault] // see watchKafkaCluster
 	tableRates atomic.Pointer[tableRates]      // see measureTableRates
@@ -269,6 +270,7 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 		}
 		addCascades(&shown, m.Source)
 		addDrops(&shown, p.Dropped, time.Now())
+		status.WithheldDeletes = append(status.WithheldDeletes, withheldTruncates(&m, p.Dropped, time.Now())...)
 		if m.SlowedBy != nil {
 			shown.SlowedBy = m.SlowedBy()
 		}
@@ -279,7 +281,9 @@ func (c *Collector) localStatus(state raftstate.Status) api.Status {
 	}
 	c.warnOfMixedTopics(status.Pipelines, published)
 
-	status.Consumers = c.consumers.status()
+	c.progress.measure(&status, time.Now())
+
+	status.Consumers = withRebuilds(c.consumers.status(), status.Backfills)
 	status.ConsumersKnown = status.Consumers != nil
 	status.ExpiredConsumers = c.ExpiredConsumers()
 	status.UncheckedConsumers = c.consumers.unchecked.Load()

@@ -42,8 +42,6 @@ func addDrops(shown *api.Pipeline, awaiting []source.Coverage, now time.Time) {
 		}
 
 		decline := api.ForgetTable{Pipeline: shown.Name, Table: patternFor(tables), DryRun: len(tables) > 1} // a pattern may match more
-		approve := decline
-		approve.Truncate = true
 
 		switch why, remedy := whyTruncateIsHeld(state); {
 		case state == source.DropApproved:
@@ -54,12 +52,14 @@ func addDrops(shown *api.Pipeline, awaiting []source.Coverage, now time.Time) {
 		case now.Before(due):
 			shown.Notes = append(slices.Clip(shown.Notes), subject+" get a truncate only with your approval, because "+why)
 		default:
+			decide := step.Prose("to remove them from the consumers, or to keep them there")
+			if remedy != "" {
+				decide = step.Prose("before you remove them from the consumers, "+remedy) + "\nto remove them, or to keep them"
+			}
 			shown.Warnings = append(slices.Clip(shown.Warnings), *new(kafkasync.Fault{
 				What: subject + " have got no truncate, because " + why,
 				Risk: "the consumers keep rows that the database no longer has",
-			}).WithFix("if the drop was an accident, restore the rows\n" +
-				"to remove them from the consumers" + step.Prose(remedy) + ": " + step.Command(approve.CommandLine()) + "\n" +
-				"to keep them there: " + step.Command(decline.CommandLine())))
+			}).WithFix("if the drop was an accident, restore the rows\n" + decide + ": " + step.Command(source.DeletesCommand)))
 		}
 	}
 }
@@ -108,15 +108,15 @@ func whyTruncateIsHeld(state source.DropState) (why, remedy string) {
 	case source.DropDuringGap:
 		return "the pipeline has missed changes that are not repaired yet", ""
 	case source.DropOtherTables:
-		return "other tables use the same topic", ", check that they apply a truncate only to the table in its header, and run"
+		return "other tables use the same topic", "check that they apply a truncate only to the table in its header"
 	case source.DropMixedTopic:
-		return "another database uses the same topic", ", make them keep the pipelines apart, set shared: true in the rules, and run"
+		return "another database uses the same topic", "make them keep the pipelines apart, and set shared: true in the rules"
 	case source.DropOtherWriter:
-		return "another installation has published to the same topic", ", make them keep the pipelines apart, set shared: true in the rule, and run"
+		return "another installation has published to the same topic", "make them keep the pipelines apart, and set shared: true in the rule"
 	case source.DropUnreadable:
-		return "kafkasync may not read the topic", ", check that no other installation publishes to it, and run"
+		return "kafkasync may not read the topic", "check that no other installation publishes to it"
 	case source.DropCompacted:
-		return "the topic is compacted", ", set the topic's cleanup.policy to delete, and run"
+		return "the topic is compacted", "set the topic's cleanup.policy to delete"
 	default:
 		return "the pipeline is behind, or cannot send it (see the leader's log)", ""
 	}

@@ -54,7 +54,7 @@ func (l *allowList) allowCluster() {
 	l.allow(api.Problem{}, "ID Since")
 	l.allow(api.Event{}, "Time Kind Pipeline Store OtherStores")
 
-	l.allow(api.Consumer{}, "Group Running Lag LagSeconds LagDenied IdleSeconds CatchUpSeconds")
+	l.allow(api.Consumer{}, "Group Running Lag LagSeconds LagDenied IdleSeconds CatchUpSeconds Rebuild")
 	l.allow(api.StalledMessage{}, "Topic Partition Offset Failing")
 	l.allow(api.DeadLetters{}, "Topic Open More Since NodesDenied ConsumerDenied DeleteDenied")
 	l.allow(api.ConsumerTopic{}, "Topic Lag IgnoresSweeps RebuildRows")
@@ -76,7 +76,9 @@ func (l *allowList) allowPipelines() {
 	l.allow(api.Turn{}, "Since NotBefore Unread")
 	l.allow(api.Notice{}, "Pipeline Table Since Count")
 	l.allow(api.Repair{}, "Pipeline Table From To Rows Began Ended State Count")
-	l.allow(api.Backfill{}, "ID Pipeline Table For Rate Why State Rows Total Began Ended FirstFill Count")
+	l.allow(api.Backfill{}, `ID Pipeline Table For Rate Why State Rows Total Began Ended FirstFill Count
+		IDs RowsPerSecond AwaitsPipeline Withheld`)
+	l.allow(api.WithheldDeletes{}, "ID Kind Pipeline Store Tables Condition Deletes Of Why")
 	l.allow(api.RecentStage{}, "Rows Done")
 }
 
@@ -85,6 +87,7 @@ func (l *allowList) allowStores() {
 		Processes Documents MoreRejected DroppedLogLines WritesPerSecond WaitingFor
 		LagSeconds StaleSeconds StaleBoundSeconds StaleStage UncheckedSeconds LoadedAt DamagedAt PausedSince`)
 	l.allow(condition.Condition{}, "Kind Subject Effect Generation Next Tenants Since")
+	l.allow(condition.Loss{}, "Deletes Of")
 	l.allow(api.StoreLoadProgress{}, "Documents Total Since Repair")
 	l.allow(api.CatchUp{}, "Done Total SecondsLeft Unsent")
 	l.allow(api.StoreTenants{}, "Count Failing Uncaptured")
@@ -97,7 +100,7 @@ func (l *allowList) allowStores() {
 	l.allow(api.Drift{}, "Documents AgeSeconds Recent Unrepaired")
 	l.allow(api.Damage{}, "Since Missing Sampled State RepairAt")
 	l.allow(api.SpotChecks{}, "AgeSeconds Sampled Inconclusive DamageFound")
-	l.allow(record.Verification{}, "ID Automatic Repair Began Ended Superseded Omitted")
+	l.allow(record.Verification{}, "ID Automatic Repair Began Ended Superseded Omitted MaxDeletes")
 	l.allow(record.Rejection{}, "Failing")
 	l.allow(record.Counts{}, "Checked Missing Different Extra Repaired")
 

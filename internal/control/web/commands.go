@@ -39,12 +39,15 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "members", func(*api.ChangeMembers, *http.Request) {})
 	addCommandRoute(h, mux, "acknowledge", func(*api.Acknowledge, *http.Request) {})
 	addCommandRoute(h, mux, "consumers/forget", func(*api.ForgetConsumer, *http.Request) {})
+	addCommandRoute(h, mux, "consumers/rebuild", func(*api.RebuildConsumer, *http.Request) {})
+	addCommandRoute(h, mux, "deletes", func(*api.DecideDeletes, *http.Request) {})
 	addCommandRoute(h, mux, "reload", func(*api.Reload, *http.Request) {})
 
 	addCommandRoute(h, mux, "transfer", func(*api.Transfer, *http.Request) {})
 	h.addStoreRoutes(mux)
 
 	for _, do := range []string{"pause", "resume", "cancel"} {
+		addCommandRoute(h, mux, "backfills/"+do, func(o *api.ChangeBackfillState, _ *http.Request) { o.Do = do })
 		mux.HandleFunc("POST /api/backfills/{id}/"+do, func(w http.ResponseWriter, r *http.Request) {
 			id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 			if err != nil {

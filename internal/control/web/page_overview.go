@@ -78,7 +78,7 @@ func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minu
 		p := &s.Pipelines[i]
 		o.Pipelines = append(o.Pipelines, pipelineView{
 			Pipeline:   *p,
-			Activities: health.PipelineProgressLines(s, p, now),
+			Activities: health.PipelineProgressLines(s, p),
 			Rate:       rateChart("Messages published by "+p.Name, "messages", p.MessagesPerSecond, history[p.Name], now),
 			Lag:        lagChart(p.Name, p.LagSeconds, history[p.Name], now),
 		})
@@ -109,7 +109,7 @@ func (o *overview) addConsumers(s *api.Status) {
 	var worst []api.Consumer
 	worst, o.Idle = s.MostLaggingConsumers()
 	for _, c := range worst {
-		shown := consumerView{Consumer: c, LagTime: health.ConsumerLagTime(&c), Note: health.ConsumerState(&c), Buttons: health.ConsumerRebuildButtons(s, &c)}
+		shown := consumerView{Consumer: c, LagTime: health.ConsumerLagTime(&c), Note: health.ConsumerState(&c), Buttons: []health.StatusPageButton{health.ConsumerRebuildButton(&c)}}
 		if len(c.Topics) > 1 && c.Lag > 0 {
 			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Lag, b.Lag) })
 			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.WithCommas(worst.Lag), worst.Topic)

@@ -40,7 +40,9 @@ const publicTexts = `
 	UncapturedTable.Table Delay.Topic DelayMetrics.Topic
 	Gap.Pipeline Gap.Table Gap.From Gap.To Gap.Kind Notice.Pipeline Notice.Table
 	Repair.Pipeline Repair.Table Repair.From Repair.To Repair.State
-	Backfill.Pipeline Backfill.Table Backfill.For Backfill.Why Backfill.State
+	Backfill.Pipeline Backfill.Table Backfill.For Backfill.Why Backfill.State Consumer.Rebuild
+	WithheldDeletes.ID WithheldDeletes.Kind WithheldDeletes.Pipeline WithheldDeletes.Store WithheldDeletes.Tables
+	WithheldDeletes.Condition WithheldDeletes.Why
 	Store.Name Store.Pipeline Store.Table Store.Kind Store.Target Store.Generation Store.State
 	Store.Updates Store.WaitingFor Store.StaleStage StoreTenants.Failing StoreTenants.Uncaptured
 	Condition.Kind Condition.Subject Condition.Effect Condition.Generation Condition.Tenants

@@ -66,6 +66,7 @@ func (w *worker) postponeSweepIfRisky(ctx context.Context, b *activeBackfill) bo
 		b.notBefore = w.schedule.retryTime(w.Timing.RetryRefusedAfter)
 		b.Withheld = true
 		b.SetFault(why)
+		w.recordLoss(&b.Backfill, count)
 	}
 
 	if b.sweepPostponedReason == "" {
@@ -101,7 +102,7 @@ func (w *worker) reasonToPostponeSweep(b *activeBackfill, count source.RowCount)
 			What: fmt.Sprintf("%s has shrunk from %s to %s rows; as a precaution, "+
 				"the missing rows are not yet purged from stores and consumers",
 				b.Table, human.WithCommas(count.Rows), human.WithCommas(b.Rows)),
-		}).WithFix("if the rows were deleted on purpose: " + step.Command(source.BackfillCommand(w.Pipeline, b.Table)) +
+		}).WithFix("if the rows were deleted on purpose: " + step.Command(source.DeletesCommand) +
 			"; if not, restore the rows")
 	case mayResolve && b.Rows == 0 && !count.Measured && !hasGapOfKind(b.Gaps, source.GapInitial):
 		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
@@ -222,24 +223,6 @@ func (v *View) hasMissedChanges(table string) bool {
 	covered := slicesx.Find(v.Covered, func(c source.Coverage) bool { return c.Table == table })
 	mayHaveLostRows := func(g source.Gap) bool { return g.Table == table && g.MayHaveLostRows() }
 	return covered == nil || covered.Until != "" || slices.ContainsFunc(v.Gaps, mayHaveLostRows)
-}
-
-// WithheldTables returns the tables with a sweep that waits for an operator's approval.
-func (v *View) WithheldTables() map[string]bool {
-	tables := map[string]bool{}
-	for i := range v.Backfills {
-		b := &v.Backfills[i]
-		if !b.Withheld {
-			continue
-		}
-
-		// Canceling a repair approves nothing, and leaves its gaps open.
-		isOpen := func(g source.Gap) bool { return slices.Contains(v.Gaps, g) }
-		if !b.hasEnded() || slices.ContainsFunc(b.Gaps, isOpen) {
-			tables[b.Table] = true
-		}
-	}
-	return tables
 }
 
 // gapWatch finds out in the background up to when all gaps are stored.

@@ -87,6 +87,10 @@ type Backfill struct {
 	// Withheld is set from when the delete guard asks an operator until the sweep is sent, even if
 	// the backfill starts over.
 	Withheld bool `json:"withheld,omitempty"`
+	// CountAtEnd is the table's source.RowCount when the delete guard last objected. GapsAtEnd holds
+	// the gaps that the table had when it first did, so Rows reflects their losses.
+	CountAtEnd int64        `json:"count_at_end,omitempty"`
+	GapsAtEnd  []source.Gap `json:"gaps_at_end,omitempty"`
 
 	// LastRoutine is the table's last routine repair. Each complete backfill hands it on.
 	LastRoutine RoutineRepair `json:"last_routine,omitzero"`
@@ -96,6 +100,9 @@ type Backfill struct {
 func (b *Backfill) hasEnded() bool {
 	return b.State == Done || b.State == Canceled || b.State == Failed
 }
+
+// IsUnfinished reports whether the backfill is running or paused.
+func (b *Backfill) IsUnfinished() bool { return b.State == Running || b.State == Paused }
 
 // IsUnfinishedRepair reports whether the backfill will close the gaps that its table had at its
 // start.
@@ -114,6 +121,8 @@ func (b *Backfill) resetProgress() {
 	b.Sent = time.Time{}
 	b.Took = 0
 	b.SweepAgainAt = time.Time{}
+	b.CountAtEnd = 0
+	b.GapsAtEnd = nil
 	b.SetFault(nil)
 }
 

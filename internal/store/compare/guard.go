@@ -56,6 +56,16 @@ func (g *deleteGuard) addDeletes(n int64) {
 // isGuarded reports whether the delete guard applies to the pass.
 func (p *pass) isGuarded() bool { return !p.cfg.Leader.CachedState().Ephemeral && !p.policy().Approved }
 
+// isLimited reports whether the pass carries out the approval of a certain number of deletes.
+func (p *pass) isLimited() bool {
+	return p.verification != nil && p.verification.request.MaxDeletes > 0
+}
+
+// exceedsApproval reports whether more deletes would go beyond those that an operator was shown.
+func (p *pass) exceedsApproval(deletes int64) bool {
+	return p.isLimited() && p.progress.Deleted+deletes > p.verification.request.MaxDeletes
+}
+
 // countNeededError interrupts a repair whose deletes the guard can judge only after a count.
 type countNeededError struct{ count func(context.Context) error }
 
@@ -82,7 +92,7 @@ func (p *pass) writeWithinDeleteLimit(
 		}
 	}
 
-	allowed := true
+	allowed := !p.exceedsApproval(deletes)
 	isGuarded := deletes > 0 && p.isGuarded()
 	if isGuarded {
 		defer p.guard.takeTurn()()
@@ -126,7 +136,7 @@ func (p *pass) writeWithinDeleteLimit(
 
 // block takes a delete that a guard does not allow.
 func (p *pass) block(d target.Document) {
-	if _, isOldCopy := p.oldCopies[d.ID]; isOldCopy || p.causeOfDeletes() == source.CauseUnknown {
+	if _, isOldCopy := p.oldCopies[d.ID]; isOldCopy || p.isLimited() || p.causeOfDeletes() == source.CauseUnknown {
 		p.withhold(&d)
 	} else {
 		p.maybeIntended[d.ID] = d

@@ -71,7 +71,7 @@ func (p *pass) verificationEvent(ended bool) record.Event {
 	progress.ScanPosition = p.at
 	progress.Checked = p.progress.Checked
 	progress.Withheld = progress.Withheld || p.progress.Held > 0
-	if !p.policy().Approved {
+	if !p.policy().Approved || p.isLimited() {
 		progress.Deleted = p.progress.Deleted
 		progress.Documents = p.guard.documents + p.progress.Deleted
 	}

@@ -28,12 +28,22 @@ type Condition struct {
 	Generation string   `json:"fill,omitempty"`    // "": the whole store
 	Next       bool     `json:"next,omitempty"`    // Generation is still loading; the leader sets it
 	Tenants    []string `json:"tenants,omitempty"` // nil: all
+	Loss       Loss     `json:"loss,omitzero"`     // what the delete guard withholds
 
 	Text
 
 	// Since is set by the journal of events. A process sets it only for a TimeoutError.
 	Since time.Time `json:"since,omitzero"`
 }
+
+// Loss is the size of a mass delete.
+type Loss struct {
+	Deletes int64 `json:"deletes"`
+	Of      int64 `json:"of"` // the documents before the deletes; -1 if unknown
+}
+
+// LossOf returns the loss that leaves only some of the documents that a store had.
+func LossOf(had, left int64) Loss { return Loss{Deletes: had - left, Of: had} }
 
 // Effect is what a condition does to a store, and likewise to the work of another part.
 type Effect string
@@ -47,7 +57,7 @@ const (
 	Stale Effect = "stale"
 	// Blocks: some work of the store cannot continue.
 	Blocks Effect = "blocks"
-	// NeedsApproval: the store withholds an action until an operator runs 'store adopt'.
+	// NeedsApproval: the store withholds an action until an operator approves it.
 	NeedsApproval Effect = "needs_approval"
 )
 

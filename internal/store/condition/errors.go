@@ -24,6 +24,7 @@ type Error struct {
 	Subject string
 	Effect  Effect
 	Tenants []string
+	Loss    Loss
 	Err     error
 }
 
@@ -101,6 +102,7 @@ func Of(generation string, err error) (all Set) {
 		c.Subject = marked.Subject
 		c.Effect = marked.Effect
 		c.Tenants = marked.Tenants
+		c.Loss = marked.Loss
 	}
 	if timeout, ok := errors.AsType[*TimeoutError](err); ok {
 		c.Since = timeout.Since

@@ -37,18 +37,18 @@ func (c *AliasConflict) Condition(generation string) condition.Condition {
 
 // NewDeleteGuardError returns the error for a mass delete that awaits an operator's approval.
 // cause begins the message, such as "the query returns only 3 documents".
-func NewDeleteGuardError(kind condition.Kind, store, cause string, tenants ...string) error {
+func NewDeleteGuardError(kind condition.Kind, loss condition.Loss, cause string, tenants ...string) error {
 	part := "more than half of the store"
 	if len(tenants) > 0 {
 		part = "more than nine tenths of " + human.DescribeTenants(tenants)
 	}
 
-	return &condition.Error{Kind: kind, Effect: condition.NeedsApproval, Tenants: tenants, Err: new(kafkasync.Fault{
+	return &condition.Error{Kind: kind, Effect: condition.NeedsApproval, Tenants: tenants, Loss: loss, Err: new(kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  cause + ", which would delete " + part + "; the documents are not deleted yet",
 		Risk:  "applications still find the documents that the query no longer returns",
 	}).WithFix("check whether rows were deleted or the query was changed by mistake\n" +
-		"only if the documents should be deleted: " + step.Command("kafkasync store adopt "+store))}
+		"only if the documents should be deleted: " + step.Command(source.DeletesCommand))}
 }
 
 // FewestLeftToTenant returns how many documents a pass must leave to a tenant, unless an operator

@@ -38,6 +38,8 @@ type Hold struct {
 	// Subject is what the consent is limited to: the Definition.Hash for HoldQuery, the
 	// AliasConflict.Effect for HoldAlias, and otherwise the name of a generation.
 	Subject string
+	// MaxDeletes limits the consent to HoldDeletes; 0: no limit.
+	MaxDeletes int64
 }
 
 // Holds returns what 'store adopt' can approve; one call approves the first. Each hold answers one
@@ -52,30 +54,30 @@ func (r *Record) Holds(conditions condition.Set, reports Reports) (holds []Hold)
 	}
 
 	if next != nil && asks(condition.ForeignTarget) {
-		holds = append(holds, Hold{HoldOwner, next.Name})
+		holds = append(holds, Hold{Kind: HoldOwner, Subject: next.Name})
 	}
 
 	hasQuery := func(r Report) bool { return r.Conditions.OfKind(condition.HeldQuery) != nil }
 	if at := slices.IndexFunc(reports, hasQuery); at >= 0 && asks(condition.HeldQuery) {
-		holds = append(holds, Hold{HoldQuery, reports[at].Definition.Hash})
+		holds = append(holds, Hold{Kind: HoldQuery, Subject: reports[at].Definition.Hash})
 	}
 
 	blocked := asks(condition.HeldSweep, condition.HeldSwitch)
 	if live != nil && !blocked && asks(condition.HeldDeletes) {
-		holds = append(holds, Hold{HoldDeletes, live.Name})
+		holds = append(holds, Hold{Kind: HoldDeletes, Subject: live.Name})
 	}
 	if live != nil && live.Resending && (next == nil || blocked && !live.Adopt && live.Stage == Backfilling) {
-		holds = append(holds, Hold{HoldResend, live.Name})
+		holds = append(holds, Hold{Kind: HoldResend, Subject: live.Name})
 	}
 
 	switch conflict := r.AliasConflict(reports); {
 	case conflict != nil:
-		holds = append(holds, Hold{HoldAlias, conflict.Effect})
+		holds = append(holds, Hold{Kind: HoldAlias, Subject: conflict.Effect})
 	case next == nil:
 	case !next.Definition.InPlace:
-		holds = append(holds, Hold{HoldSwitch, next.Name})
+		holds = append(holds, Hold{Kind: HoldSwitch, Subject: next.Name})
 	case blocked:
-		holds = append(holds, Hold{HoldSweep, next.Name})
+		holds = append(holds, Hold{Kind: HoldSweep, Subject: next.Name})
 	}
 	return holds
 }
@@ -108,7 +110,8 @@ func (r *Record) Approve(h Hold, now time.Time) {
 			r.Rows = p.Last.Checked
 			p.resetDeleteGuard(now)
 		} else {
-			r.StartVerification(true, now) // repairs the generation, and then resets the counters
+			// It repairs the generation, and then resets the counters.
+			r.StartVerification(true, now).MaxDeletes = h.MaxDeletes
 		}
 	case HoldAlias:
 		r.Live.AdoptAlias = h.Subject

@@ -21,6 +21,9 @@ type Verification struct {
 	Omitted []string `json:"omitted,omitempty"`
 	// Earlier is the result of the last verification while this one runs, if that left differences.
 	Earlier *Counts `json:"earlier,omitempty"`
+	// MaxDeletes is how many deletes an operator has approved; 0: no limit. Further ones are left to
+	// a pass, and so to the delete guard.
+	MaxDeletes int64 `json:"max_deletes,omitempty"`
 	Counts
 }
 

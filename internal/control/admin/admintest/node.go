@@ -129,6 +129,7 @@ func (n *Node) Start(t *testing.T) {
 		}},
 	}
 	n.Stores = leader.New(&config.Config{}, name, raft, nil, n.Pipelines, quiet)
+	n.ClusterStatus = n.NewStatusCollector().ClusterStatus
 
 	late, closeRaft := context.WithCancel(context.WithoutCancel(t.Context()))
 	ctx, cancel := context.WithCancel(late)

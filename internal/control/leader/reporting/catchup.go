@@ -20,7 +20,7 @@ func (rep *Reporter) addCatchUp(one *api.Store, known *record.Record, backfills 
 	case api.StagePass:
 		addPassProgress(one, known, now)
 	case api.StageGap, api.StageLoad:
-		addBackfillProgress(one, backfills, now)
+		addBackfillProgress(one, backfills)
 	case api.StageDeferred:
 		addLookupProgress(one, rep.stores.PipelineConfig(one.Pipeline).Backfill.Rate)
 	default:
@@ -76,7 +76,7 @@ func addPassProgress(one *api.Store, known *record.Record, now time.Time) {
 	c.SecondsLeft = max(0, float64(left)/run.Rate-min(now.Sub(run.Advanced), time.Minute).Seconds())
 }
 
-func addBackfillProgress(one *api.Store, backfills []api.Backfill, now time.Time) {
+func addBackfillProgress(one *api.Store, backfills []api.Backfill) {
 	b := slicesx.Find(backfills, func(b api.Backfill) bool {
 		return b.Pipeline == one.Pipeline && b.Table == one.Table && b.State == "running" && b.Why != "refresh"
 	})
@@ -86,7 +86,7 @@ func addBackfillProgress(one *api.Store, backfills []api.Backfill, now time.Time
 
 	one.CatchUp.Done = b.Rows
 	one.CatchUp.Total = b.Total
-	if _, left := b.RateAndTimeLeft(now); left > 0 {
+	if left := b.TimeLeft(); left > 0 {
 		one.CatchUp.SecondsLeft = left.Seconds()
 	}
 }

@@ -31,6 +31,7 @@ func backfillErrors(s *api.Status, now time.Time) []api.Condition {
 	type key struct {
 		pipeline string
 		ended    bool
+		withheld bool
 	}
 
 	newer := map[[3]string]bool{}
@@ -48,13 +49,17 @@ func backfillErrors(s *api.Status, now time.Time) []api.Condition {
 		}
 
 		isRecent := b.Ended == nil || now.Sub(*b.Ended) <= shownFor
-		return key{b.Pipeline, b.Ended != nil}, b.Error != "" && !replaced[b.ID] && isRecent
+		return key{b.Pipeline, b.Ended != nil, b.Withheld}, b.Error != "" && !replaced[b.ID] && isRecent
 	})
 	return slicesx.Map(groups, describeBackfillErrors)
 }
 
 // describeBackfillErrors returns one condition for backfills that all wait, or have all failed.
 func describeBackfillErrors(group []*api.Backfill) api.Condition {
+	if group[0].Withheld && group[0].Ended == nil {
+		return describeWithheldSweeps(group)
+	}
+
 	kind, does, do := condition.BackfillWaits, "is waiting", "are waiting"
 	if group[0].Ended != nil {
 		kind, does, do = condition.BackfillFailed, "has failed", "have failed"
@@ -76,6 +81,31 @@ func describeBackfillErrors(group []*api.Backfill) api.Condition {
 	c.Title = fmt.Sprintf("%s of pipeline %s %s", c.Affects, b.Pipeline, do)
 	if slices.ContainsFunc(texts, func(t condition.Text) bool { return t.Cause() != c.Cause() }) {
 		c.Affects = ""
+	}
+	return c
+}
+
+// describeWithheldSweeps returns one condition for the tables that have shrunk.
+func describeWithheldSweeps(group []*api.Backfill) api.Condition {
+	const maxListed = 5
+
+	b := group[0]
+	tables := slicesx.Distinct(slicesx.Map(group, func(b *api.Backfill) string { return b.Table }))
+	losses := slicesx.Distinct(slicesx.Map(group, func(b *api.Backfill) string { return b.Text().What }))
+
+	text := b.Text()
+	text.What = ""
+	text.Detail = strings.Join(losses[:min(len(losses), maxListed)], ". ")
+
+	title := "The deletes of " + b.Table + " are waiting for your approval"
+	if len(tables) > 1 {
+		title = fmt.Sprintf("The deletes of %s of pipeline %s are waiting for your approval", human.Pluralize(len(tables), "table"), b.Pipeline)
+	}
+
+	c := newCondition(api.PartPipeline, b.Pipeline, condition.BackfillWaits, title, text)
+	c.Subject = "deletes"
+	if len(tables) > 1 {
+		c.Tables = tables
 	}
 	return c
 }

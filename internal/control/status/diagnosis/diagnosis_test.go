@@ -103,7 +103,7 @@ func causesInGenerations() map[condition.Kind]cause {
 		condition.ReplicaFails: reported(condition.ReplicaFails, condition.Warns),
 
 		condition.HeldSweep: func(f *Facts, gen *record.Generation) {
-			f.Own = condition.Of(gen.Name, record.NewDeleteGuardError(condition.HeldSweep, "s", "the table has shrunk"))
+			f.Own = condition.Of(gen.Name, record.NewDeleteGuardError(condition.HeldSweep, condition.LossOf(10, 1), "the table has shrunk"))
 		},
 		condition.DataLost: func(_ *Facts, gen *record.Generation) { gen.Outdated = "the index was deleted" },
 		condition.Rejected: func(_ *Facts, gen *record.Generation) {

@@ -81,7 +81,8 @@ func heldDeletes(s *api.Store) condition.Set {
 	if s.MoreRejected {
 		cause = "the store rejects, or the query no longer returns, " + count
 	}
-	held := condition.Of(s.Generation, record.NewDeleteGuardError(condition.HeldDeletes, s.Name, cause, s.Reconciliation.HeldTenants...))
+	loss := condition.Loss{Deletes: s.Reconciliation.HeldDeletes, Of: s.Documents}
+	held := condition.Of(s.Generation, record.NewDeleteGuardError(condition.HeldDeletes, loss, cause, s.Reconciliation.HeldTenants...))
 	if change := s.Reconciliation.HeldAfter; change != "" {
 		held[0].Detail = "the pass that found this ran because " + change
 	}

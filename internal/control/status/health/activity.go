@@ -3,7 +3,6 @@ package health
 import (
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/diagnosis"
@@ -24,12 +23,10 @@ type ProgressLine struct {
 const (
 	// catchUpLag is the lag at which a pipeline is reported as catching up.
 	catchUpLag = 10 // seconds
-	// maxListedBackfills is how many backfills of a pipeline are listed individually.
-	maxListedBackfills = 3
 )
 
 // PipelineProgressLines returns a pipeline's work in progress.
-func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all []ProgressLine) {
+func PipelineProgressLines(s *api.Status, p *api.Pipeline) (all []ProgressLine) {
 	if p.State == "streaming" {
 		left := ""
 		if p.CatchUpSeconds != nil {
@@ -61,31 +58,8 @@ func PipelineProgressLines(s *api.Status, p *api.Pipeline, now time.Time) (all [
 		all = append(all, ProgressLine{Text: "is throttling its backfills, because " + p.Throttle.Why, Share: -1})
 	}
 
-	var begun, waiting []*api.Backfill
-	for i := range s.Backfills {
-		b := &s.Backfills[i]
-		switch {
-		case b.Pipeline != p.Name || b.Why == "refresh" || b.State != "running" && b.State != "paused":
-		case b.Rows > 0 || b.State == "paused":
-			begun = append(begun, b)
-		default:
-			waiting = append(waiting, b)
-		}
-	}
-
-	begun = append(begun, waiting...)
-	for _, b := range begun[:min(len(begun), maxListedBackfills)] {
-		all = append(all, backfillProgressLine(b, now))
-	}
-
-	more := 0
-	for _, b := range begun[min(len(begun), maxListedBackfills):] {
-		more += max(1, b.Count)
-	}
-	if more > 0 {
-		all = append(all, ProgressLine{Text: "will then publish the rows of " + human.Pluralize(more, "more table"), Share: -1})
-	}
-	return append(all, pendingInitialSnapshotLines(s, p, begun)...)
+	unfinished := UnfinishedBackfills(s, func(b *api.Backfill) bool { return b.Pipeline == p.Name })
+	return slices.Concat(all, BackfillProgressLines(unfinished), pendingInitialSnapshotLines(s, p, unfinished))
 }
 
 // pendingInitialSnapshotLines returns status lines for the tables whose initial snapshot has not
@@ -111,26 +85,9 @@ func pendingInitialSnapshotLines(s *api.Status, p *api.Pipeline, backfills []*ap
 	return all
 }
 
-func backfillProgressLine(b *api.Backfill, now time.Time) ProgressLine {
-	a := ProgressLine{Text: "is publishing the rows of " + api.TableLabel(b.Table, b.Count), Share: b.Share()}
-	switch b.Shown() {
-	case "waiting":
-		a.Text = "cannot publish the rows of " + b.Table + " yet"
-	case "paused":
-		a.Text = fmt.Sprintf("has paused the backfill of %s (kafkasync backfill resume %d)", b.Table, b.ID)
-		a.Buttons = []StatusPageButton{resumeBackfillButton(b.ID)}
-	}
-
-	a.Text += ": " + b.Progress()
-	if _, rest := b.RateAndTimeLeft(now); rest > 0 {
-		a.Left = "about " + human.Seconds(rest.Seconds())
-	}
-	return a
-}
-
 // ConsumerState describes a consumer's progress in a few words.
 func ConsumerState(c *api.Consumer) string {
-	state := consumerProgress(c)
+	state := human.Join("; ", rebuildState(c), consumerProgress(c))
 	if open := c.OpenDeadLetters(); open > 0 {
 		state += "; " + human.Pluralize(open, "open dead letter")
 	}

@@ -2,13 +2,9 @@ package health
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/url"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/lib/glob"
-	"github.com/kafkasync/kafkasync/internal/lib/quote"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // StatusPageButton sends an admin command from the status page, to the same endpoint as the CLI.
@@ -43,11 +39,6 @@ func resumeButton(pipeline string) StatusPageButton {
 		"pipelines/"+url.PathEscape(pipeline)+"/resume", api.Resume{Pipeline: pipeline})
 }
 
-func resumeBackfillButton(id uint64) StatusPageButton {
-	return newButton("Resume", "The backfill resumes where it was paused.",
-		fmt.Sprintf("backfills/%d/resume", id), api.ChangeBackfillState{ID: id, Do: "resume"})
-}
-
 func acknowledgeButton() StatusPageButton {
 	return newButton("Acknowledge", "Clears the warning about lost delay messages. The lost messages are not resent.",
 		"acknowledge", api.Acknowledge{})
@@ -67,6 +58,7 @@ func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 		storeButton("Verify", "Every document is loaded from the database and compared with the store. Nothing is changed.",
 			api.ManageStore{Store: s.Name, Do: "verify"}),
 		storeButton("Rebuild", "All documents are loaded and written again. The store stays readable. "+
+			"If somebody else has just started a rebuild, it starts over. "+
 			"A Postgres, Redis or HTTP target loses the documents that the query does not return, even if the delete guard is withholding their deletes.",
 			api.ManageStore{Store: s.Name, Do: "rebuild"}),
 	}
@@ -76,52 +68,28 @@ func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 	return all
 }
 
-// maxRebuildButtonTables is the maximum number of tables for which a consumer gets a Rebuild
-// button. The status page embeds one request per table, so larger rebuilds need the CLI.
-const maxRebuildButtonTables = 20
+// ConsumerRebuildButton resends all rows of the tables that a consumer reads.
+func ConsumerRebuildButton(c *api.Consumer) StatusPageButton {
+	label := "Rebuild"
+	effect := "All rows of the tables of " + c.Group + " are resent. The consumer then deletes its copies of the rows that no longer exist, " +
+		"unless the delete guard withholds those deletes. Other consumers skip these messages if they use the Go library."
 
-// ConsumerRebuildButtons returns one button, which resends all rows of the tables that a consumer
-// reads. It returns nil if those tables are unknown, or if there are more than
-// maxRebuildButtonTables.
-func ConsumerRebuildButtons(s *api.Status, c *api.Consumer) []StatusPageButton {
-	b := StatusPageButton{
-		Label:   "Rebuild",
-		Command: quote.Kafkasync("consumer rebuild", c.Group).String(),
-		Path:    "api/backfills",
-		Effect:  "All rows of this consumer's tables are resent. Other consumers skip these messages if they use the Go library.",
+	if c.Rebuild != "" {
+		label = "Start over"
+		effect = "The consumer is already being rebuilt, and that progress is discarded. " + effect
 	}
-
-	read := make(map[string]bool, len(c.Topics))
-	for _, t := range c.Topics {
-		read[t.Topic] = true
-	}
-
-	for i := range s.Pipelines {
-		p := &s.Pipelines[i]
-		for _, table := range p.Tables {
-			// A summary does not tell which tables a pattern stands for.
-			if p.TableCounts[table] > 0 && mayRead(c, p.Topics[table]) {
-				return nil
-			}
-			if read[p.Topics[table]] {
-				// Kafka may have deleted the group with its offsets.
-				b.Orders = append(b.Orders, api.StartBackfill{Pipeline: p.Name, Table: source.PatternOf(table), For: c.Group, New: true})
-			}
-		}
-	}
-
-	if len(b.Orders) == 0 || len(b.Orders) > maxRebuildButtonTables {
-		return nil
-	}
-	return []StatusPageButton{b}
+	return newButton(label, effect, "consumers/rebuild", api.RebuildConsumer{Group: c.Group})
 }
 
-// mayRead reports whether a consumer reads a topic that matches a pattern.
-func mayRead(c *api.Consumer, pattern string) bool {
-	for _, t := range c.Topics {
-		if glob.Match(pattern, t.Topic) {
-			return true
-		}
+// DeletesButtons returns the decisions about withheld deletes.
+func DeletesButtons(d *api.WithheldDeletes) []StatusPageButton {
+	ids := []string{d.ID}
+	all := []StatusPageButton{
+		newButton("Delete", "This deletes "+d.What()+". It cannot be undone, and approves no later deletes.", "deletes", api.DecideDeletes{Approve: ids}),
 	}
-	return false
+
+	if d.Kind == api.DeletesOfDrop {
+		all = append(all, newButton("Keep", "The consumers get no truncate, and keep the dropped rows.", "deletes", api.DecideDeletes{Decline: ids}))
+	}
+	return all
 }

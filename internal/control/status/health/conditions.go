@@ -95,8 +95,8 @@ func buttonsOfPart(s *api.Status, c *api.Condition) (all []StatusPageButton) {
 
 	case c.Kind == condition.Expired:
 		group := c.Names[0]
-		if one := slicesx.Find(s.Consumers, func(one api.Consumer) bool { return one.Group == group }); one != nil {
-			all = ConsumerRebuildButtons(s, one)
+		if one := s.Consumer(group); one != nil {
+			all = append(all, ConsumerRebuildButton(one))
 		}
 		return append(all, newButton("Forget", "Ends this report. No rows are resent.", "consumers/forget", api.ForgetConsumer{Group: group}))
 	}

@@ -107,8 +107,10 @@ func buttonsFor(s *api.Store, c *condition.Condition) []StatusPageButton {
 		return nil
 	case c.Kind == condition.Rejected:
 		return button("Retry", "The rejected documents will be reloaded from the database and written again.", api.ManageStore{Do: "retry"})
-	case c.Kind == condition.HeldDeletes:
-		return button("Delete", "All documents that the query does not return are deleted.", api.ManageStore{Do: "adopt"})
+	case c.Loss.Deletes > 0:
+		if withheld, asks := s.WithheldBy(c); asks {
+			return DeletesButtons(&withheld)
+		}
 	case c.Kind == condition.Differs && (!s.Verification.IsRunning() || !s.Verification.Repair):
 		const effect = "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted."
 		return button("Repair", effect, api.ManageStore{Do: "verify", Repair: true})

@@ -62,6 +62,8 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 		v.Text = published + "consumers may hold stale rows of " + human.ListUpTo(overdue, 3) + " until a routine repair"
 	case rebuildingConsumersText(s) != "":
 		v.Text = published + rebuildingConsumersText(s)
+	case orderedBackfillsText(s) != "":
+		v.Text = published + orderedBackfillsText(s)
 	case len(unmeasured) > 0:
 		v.Text = published + "the staleness of " + human.ListUpTo(unmeasured, 3) + " is not known yet"
 	case len(unchecked) > 0:

@@ -36,7 +36,7 @@ func storeSituations() []situation {
 	const doing = "writing to Redis at cache:6379"
 	down := &kafkasync.Fault{What: doing, Operation: doing, Cause: "EOF", Err: errors.New("EOF"), Fix: "start Redis"}
 	guard := func(kind condition.Kind) condition.Set {
-		return condition.Of("", record.NewDeleteGuardError(kind, "s", "the new index has only 3 documents"))
+		return condition.Of("", record.NewDeleteGuardError(kind, condition.LossOf(10, 3), "the new index has only 3 documents"))
 	}
 	warning := kafkasync.Fault{What: "the query reads a view", Risk: "slow updates", Fix: "read the table"}
 	missing := record.Finding{Missing: 13, Sampled: 64, Examples: []string{"7"}}
