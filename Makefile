@@ -324,7 +324,7 @@ embeddings: ## Search by meaning with a real model, llama.cpp and pgvector; also
 	TEST_TIERS=model go test -count=1 -timeout 30m ./e2e
 
 page: ## Checks the status page in Chromium, which has to be installed; screenshots in .cache/page
-	go test -tags browser -count=1 -run '^TestPage_WorksInBrowser$$' ./internal/control/web
+	TEST_TIERS=control go test -tags browser -count=1 -run 'InBrowser$$' ./internal/control/web
 
 seeds: export GOFLAGS := $(call test_goflags,)
 seeds: ## The simulation of consumers with N=2000 fresh seeds; it continues after a failure

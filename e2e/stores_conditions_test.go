@@ -312,9 +312,9 @@ func (c *cacheCluster) checkErrorAndApproval() {
 	c.db.exec("ALTER TABLE products RENAME title TO name")
 
 	c.runProcess(allProducts + " WHERE id < 10")
-	c.awaitOutput("Store cache is waiting", "more than half of the store", "kafkasync store adopt cache")
+	c.awaitOutput("Store cache is waiting", "more than half of the store", "kafkasync deletes")
 	_, errs, code := cli.command(c.t, "store", "wait", "cache")
-	if code != 1 || !strings.Contains(errs, "store adopt cache") {
+	if code != 1 || !strings.Contains(errs, "kafkasync deletes") {
 		c.t.Errorf("store wait: got exit status %d and %q, want 1 and a request for approval", code, errs)
 	}
 

@@ -147,7 +147,7 @@ func TestStore_QueryChangeCannotMassDeleteFromRedisOrHTTPTarget(t *testing.T) {
 
 	s.run("SELECT id FROM products WHERE NOT active", targets)
 	s.awaitStores(t, "both waiting for store adopt", func(all []api.Store) bool {
-		return strings.Contains(all[0].Error, "store adopt app") && strings.Contains(all[1].Error, "store adopt cache")
+		return strings.Contains(all[0].Error, "kafkasync deletes") && strings.Contains(all[1].Error, "kafkasync deletes")
 	})
 	if code, _, response := s.post(t, "/api/stores/cache/wait", "{}"); code != http.StatusConflict {
 		t.Errorf("store wait: got %d %s, want 409 at once", code, response)

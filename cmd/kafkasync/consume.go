@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/control/consumerops"
 	"github.com/kafkasync/kafkasync/internal/kafka/tail"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
@@ -166,7 +167,7 @@ func writeMessage(w io.Writer, m kafkasync.Message) error {
 	}
 
 	key, value := keyAndValueForText(m.Key, m.Value)
-	fmt.Fprintf(&line, "%-24s  %-9s  %s  %s  %s", when, operationName(m.Op), table, key, value)
+	fmt.Fprintf(&line, "%-24s  %-9s  %s  %s  %s", when, consumerops.OperationName(m.Op), table, key, value)
 	if m.Changes != nil {
 		fmt.Fprintf(&line, "  changes %s", quoteIfUnprintable(m.Changes))
 	}
@@ -208,18 +209,6 @@ func keyAndValueForText(key, value []byte) (keyText, valueText string) {
 		valueText = quoteIfUnprintable(value)
 	}
 	return keyText, valueText
-}
-
-// operationName returns the display name of a message's operation, such as "created".
-func operationName(op kafkasync.Op) string {
-	names := map[kafkasync.Op]string{
-		kafkasync.Created:   "created",
-		kafkasync.Updated:   "updated",
-		kafkasync.Deleted:   "deleted",
-		kafkasync.Truncated: "truncated",
-		kafkasync.Refreshed: "refreshed",
-	}
-	return cmp.Or(names[op], "-")
 }
 
 // quoteIfUnprintable returns text unchanged if all of it is printable, and quoted otherwise, so

@@ -6,7 +6,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/consumerops"
 )
 
 func newConsumerSkipCmd() *cobra.Command {
@@ -40,12 +41,13 @@ consumer again. A dead-letter topic has neither drawback.`,
 
 			ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 			defer cancel()
-			if err := consumer.Skip(ctx, c, topic, partition, offset); err != nil {
+			skip := api.SkipMessage{Group: args[0], Topic: topic, Partition: partition, Offset: offset}
+			result, err := (&consumerops.Commands{Kafka: c}).Skip(ctx, skip)
+			if err != nil {
 				return err
 			}
 
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Consumer %s will resume at offset %d of partition %d of topic %s.\n",
-				args[0], offset+1, partition, topic)
+			_, err = fmt.Fprintln(cmd.OutOrStdout(), result.Text)
 			return err
 		},
 	}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/control/consumerops"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
@@ -24,97 +24,56 @@ func newDLQCmd() *cobra.Command {
 type dlqFlags struct {
 	consumerGroupFlags
 
-	source, consumer, key, since string
-	limit                        int
-	all                          bool
+	letters consumerops.Letters
+	since   string
 }
 
 func (f *dlqFlags) addFlags(cmd *cobra.Command) {
 	f.addKafkaFlags(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&f.asJSON, "json", false, "print JSON objects, one per line")
-	flags.StringVar(&f.source, "topic", "", "select only messages whose original topic is `TOPIC`")
-	flags.StringVar(&f.consumer, "consumer", "", "select only messages dead-lettered by consumer `NAME`")
-	flags.StringVar(&f.key, "key", "", "select only messages whose key is `KEY`")
+	flags.StringVar(&f.letters.Source, "topic", "", "select only messages whose original topic is `TOPIC`")
+	flags.StringVar(&f.letters.Consumer, "consumer", "", "select only messages dead-lettered by consumer `NAME`")
+	flags.StringVar(&f.letters.Table, "table", "", "select only messages of `TABLE`, given as schema.table")
+	flags.StringVar(&f.letters.Key, "key", "", "select only messages whose key is `KEY`")
 	flags.StringVar(&f.since, "since", "", "select only messages dead-lettered at `TIME` or later, such as 2026-11-30T08:00:00Z")
-	flags.IntVar(&f.limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
+	flags.IntVar(&f.letters.Limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
 }
 
 func (f *dlqFlags) addAllFlag(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.all, "all", false, "select every dead letter, instead of one for each open row")
+	cmd.Flags().BoolVar(&f.letters.All, "all", false, "select every dead letter, instead of one for each open row")
 }
 
-// forEachDeadLetter calls do for each dead letter in topic that matches the flags. It returns the
-// number of records that it skipped because they are not dead letters.
-func (f *dlqFlags) forEachDeadLetter(
-	cmd *cobra.Command, c consumer.Config, topic string, do func(*consumer.DeadLetter) error,
-) (skipped int, err error) {
-	var since time.Time
+// selectLetters returns the dead letters in topic that match the flags, and the way to Kafka.
+func (f *dlqFlags) selectLetters(cmd *cobra.Command, topic string) (_ *consumerops.Letters, c consumer.Config, err error) {
+	if c, err = f.consumerConfig(cmd, ""); err != nil {
+		return nil, c, err
+	}
+
+	f.letters.Topic = topic
 	if f.since != "" {
-		if since, err = time.Parse(time.RFC3339, f.since); err != nil {
-			return 0, usageErrorf("--since must be a time such as 2026-11-30T08:00:00Z, not %q", f.since)
+		if f.letters.Since, err = time.Parse(time.RFC3339, f.since); err != nil {
+			return nil, c, usageErrorf("--since must be a time such as 2026-11-30T08:00:00Z, not %q", f.since)
 		}
 	}
-	if f.limit < 0 {
-		return 0, usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", f.limit)
+	if f.letters.Limit < 0 {
+		return nil, c, usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", f.letters.Limit)
 	}
+	return &f.letters, c, nil
+}
 
-	read := consumer.OpenDeadLetters
-	if f.all {
-		read = consumer.DeadLetters
-	}
-
-	seen := 0
-	skipped, err = read(cmd.Context(), c, topic, func(d *consumer.DeadLetter) error {
-		if !f.matches(d) || d.At.Before(since) || f.limit > 0 && seen == f.limit {
-			return nil
-		}
-		seen++
-		return do(d)
-	})
-
-	if errors.Is(err, consumer.ErrTooManyOpen) {
+// warnIfTooMany follows the reading of the letters.
+func (f *dlqFlags) warnIfTooMany(cmd *cobra.Command) {
+	if f.letters.TooMany {
 		cmd.PrintErrln("The topic has had too many open rows to track them all. 'dlq list' and 'dlq redrive' find the others with --all.")
-		return skipped, nil
 	}
-	return skipped, err
-}
-
-func (f *dlqFlags) matches(d *consumer.DeadLetter) bool {
-	isSelected := func(flag, value string) bool { return flag == "" || flag == value }
-	return isSelected(f.source, d.Topic) && isSelected(f.consumer, d.Consumer) && isSelected(f.key, string(d.Key))
-}
-
-// sendInChunks passes the selected dead letters to send, and returns how many it has accepted.
-func (f *dlqFlags) sendInChunks(cmd *cobra.Command, c consumer.Config, topic string, send func([]consumer.DeadLetter) error) (sent int, err error) {
-	var chunk []consumer.DeadLetter
-	flush := func() error {
-		if err := send(chunk); err != nil {
-			return fmt.Errorf("the command stopped after %d messages: %w", sent, err)
-		}
-		sent += len(chunk)
-		chunk = chunk[:0]
-		return nil
-	}
-
-	_, err = f.forEachDeadLetter(cmd, c, topic, func(d *consumer.DeadLetter) error {
-		chunk = append(chunk, *d)
-		if len(chunk) < 1000 {
-			return nil
-		}
-		return flush()
-	})
-	if err == nil {
-		err = flush()
-	}
-	return sent, err
 }
 
 // preview lists the selected dead letters for a command without --yes. advice has one %s, for the
 // number of messages.
-func (f *dlqFlags) preview(cmd *cobra.Command, c consumer.Config, topic, advice string) error {
+func (f *dlqFlags) preview(cmd *cobra.Command, c consumer.Config, advice string) error {
 	listed := 0
-	_, err := f.forEachDeadLetter(cmd, c, topic, func(d *consumer.DeadLetter) error {
+	_, err := f.letters.ForEach(cmd.Context(), c, func(d *consumer.DeadLetter) error {
 		listed++
 		return f.writeDeadLetter(cmd.OutOrStdout(), d)
 	})
@@ -122,6 +81,7 @@ func (f *dlqFlags) preview(cmd *cobra.Command, c consumer.Config, topic, advice 
 		return err
 	}
 
+	f.warnIfTooMany(cmd)
 	cmd.PrintErrf(advice+"\n", human.PluralizeWithoutCommas(listed, "message"))
 	return errReported
 }
@@ -141,14 +101,15 @@ their count is printed to standard error. A consumer.OnChange has a letter for e
 		Args:              requireArgs("TOPIC"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := l.consumerConfig(cmd, "")
+			letters, c, err := l.selectLetters(cmd, args[0])
 			if err != nil {
 				return err
 			}
 
-			others, err := l.forEachDeadLetter(cmd, c, args[0], func(d *consumer.DeadLetter) error {
+			others, err := letters.ForEach(cmd.Context(), c, func(d *consumer.DeadLetter) error {
 				return l.writeDeadLetter(cmd.OutOrStdout(), d)
 			})
+			l.warnIfTooMany(cmd)
 			if err == nil && others > 0 {
 				cmd.PrintErrf("Skipped %s without dead-letter headers.\n", human.PluralizeWithoutCommas(others, "record"))
 			}
@@ -177,18 +138,17 @@ messages. Those of a consumer.OnChange reach only that consumer.`,
 		Args:              requireArgs("TOPIC"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := l.consumerConfig(cmd, "")
+			letters, c, err := l.selectLetters(cmd, args[0])
 			if err != nil {
 				return err
 			}
 
 			if !yes {
-				return l.preview(cmd, c, args[0], "Nothing was sent. Repeat the command with --yes to resend %s.")
+				return l.preview(cmd, c, "Nothing was sent. Repeat the command with --yes to resend %s.")
 			}
 
-			sent, err := l.sendInChunks(cmd, c, args[0], func(chunk []consumer.DeadLetter) error {
-				return consumer.Redrive(cmd.Context(), c, chunk)
-			})
+			sent, err := letters.Redrive(cmd.Context(), c)
+			l.warnIfTooMany(cmd)
 			if err != nil {
 				return err
 			}
@@ -251,6 +211,7 @@ type deadLetterJSON struct {
 	Topic     string          `json:"topic"`
 	Partition int32           `json:"partition"`
 	Offset    int64           `json:"offset"`
+	Table     string          `json:"table,omitempty"`
 	Key       *string         `json:"key"`
 	Value     json.RawMessage `json:"value"` // a string if it is not valid JSON
 	Attempts  int             `json:"attempts"`
@@ -272,6 +233,7 @@ func newDeadLetterJSON(d *consumer.DeadLetter) deadLetterJSON {
 		Topic:     d.Topic,
 		Partition: d.SourcePartition,
 		Offset:    d.SourceOffset,
+		Table:     consumerops.TableOf(d),
 		Attempts:  d.Attempts,
 		Error:     d.Error,
 		Sweep:     d.IsSweep(),

@@ -5,7 +5,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
 )
 
@@ -24,15 +23,16 @@ them. Without --yes, the command only lists the messages.`,
 		Args:              requireArgs("TOPIC"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			c, err := l.consumerConfig(cmd, l.consumer)
+			letters, c, err := l.selectLetters(cmd, args[0])
 			if err != nil {
 				return err
 			}
 			if !yes {
-				return l.preview(cmd, c, args[0], "Nothing was changed. Repeat the command with --yes to discard %s.")
+				return l.preview(cmd, c, "Nothing was changed. Repeat the command with --yes to discard %s.")
 			}
 
-			discarded, err := l.discard(cmd, c, args[0])
+			discarded, err := letters.Discard(cmd.Context(), c)
+			l.warnIfTooMany(cmd)
 			if err != nil {
 				return err
 			}
@@ -45,24 +45,4 @@ them. Without --yes, the command only lists the messages.`,
 	l.addFlags(cmd)
 	cmd.Flags().BoolVar(&yes, "yes", false, yesFlagUsage)
 	return cmd
-}
-
-func (f *dlqFlags) discard(cmd *cobra.Command, c consumer.Config, topic string) (discarded int, err error) {
-	isWholeConsumer := f.consumer != "" && f.source+f.key+f.since == "" && f.limit == 0
-	if !isWholeConsumer {
-		return f.sendInChunks(cmd, c, topic, func(chunk []consumer.DeadLetter) error {
-			return consumer.Discard(cmd.Context(), c, topic, chunk)
-		})
-	}
-
-	_, err = f.forEachDeadLetter(cmd, c, topic, func(*consumer.DeadLetter) error {
-		discarded++
-		return nil
-	})
-	if err != nil {
-		return 0, err
-	}
-
-	// This also closes the rows that were too many to list.
-	return discarded, consumer.DiscardAll(cmd.Context(), c, topic)
 }

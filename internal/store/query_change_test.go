@@ -63,7 +63,7 @@ func TestQueryChange_IsBlockedIfItWouldEmptyTarget(t *testing.T) {
 
 				err := s.blockDestructiveQueryChange(t.Context())
 				got := r.nextReport()
-				suggestsAdopt := strings.Contains(fmt.Sprint(err), "store adopt")
+				suggestsAdopt := strings.Contains(fmt.Sprint(err), "kafkasync deletes")
 				shrinks := got.Conditions.OfKind(condition.HeldQuery) != nil
 				if got.Ready == test.held || shrinks != test.held || suggestsAdopt != test.held {
 					t.Fatalf("got %v and %+v, want held: %t", err, got, test.held)

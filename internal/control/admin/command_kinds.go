@@ -36,6 +36,9 @@ func commandKinds() []commandKind {
 		newCommandKind("acknowledge", (*Operator).acknowledgeLostMessages, nil),
 		newCommandKind("consumer/forget", (*Operator).forgetConsumer, nil),
 		newCommandKind("consumer/rebuild", (*Operator).rebuildConsumer, nil),
+		newCommandKind("consumer/explain", (*Operator).explainRow, nil),
+		newCommandKind("consumer/letters", (*Operator).settleLetters, nil),
+		newCommandKind("consumer/skip", (*Operator).skipMessage, nil),
 		newCommandKind("deletes", (*Operator).decideDeletes, nil),
 
 		newStoreCommandKind("store/steer", Stores.ExecuteStoreCommand),

@@ -29,6 +29,7 @@ type Operator struct {
 	Name       Name
 	Stores     Stores
 	Delays     Delays
+	Consumers  Consumers // may be nil
 	Roster     *roster.Roster
 	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
 	Logger     *slog.Logger

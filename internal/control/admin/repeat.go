@@ -13,7 +13,7 @@ import (
 // The others would act twice, such as a backfill, or be refused because of their own effect.
 func isSafeToRepeat(cmd api.Command) bool {
 	switch cmd := cmd.(type) {
-	case api.Pause, api.Resume, api.Acknowledge, api.PauseStore, api.WaitForStore, api.ExplainDocument:
+	case api.Pause, api.Resume, api.Acknowledge, api.PauseStore, api.WaitForStore, api.ExplainDocument, api.ExplainRow:
 		return true
 	case api.ManageStore: // a second reindex or verification replaces the first
 		return cmd.DryRun || cmd.Do == "rebuild" || cmd.Do == "verify" || cmd.Do == "retry"

@@ -124,6 +124,8 @@ type Result struct {
 	Except []string `json:"except,omitempty"`
 	// Explanation is set by the command "store explain".
 	Explanation *record.Explanation `json:"explanation,omitempty"`
+	// Row is set by an ExplainRow.
+	Row *RowStory `json:"row,omitempty"`
 	// Answer is the leader's reply to a store process: a record.Answer for StoreHeartbeat, or a
 	// record.LongPollResponse for AllStoresLongPoll.
 	Answer json.RawMessage `json:"answer,omitempty"`

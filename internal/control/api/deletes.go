@@ -75,7 +75,7 @@ func (d *WithheldDeletes) What() string {
 }
 
 func (d *WithheldDeletes) share(noun string) string {
-	if d.Of < 0 {
+	if d.Of < d.Deletes { // unknown, or counted at another time
 		return human.Pluralize(int(d.Deletes), noun)
 	}
 	return human.WithCommas(d.Deletes) + " of " + human.Pluralize(int(d.Of), noun)

@@ -27,6 +27,8 @@ const (
 	AskCommand = "order/1"
 	// AskHistory asks the leader for its per-minute history of each pipeline.
 	AskHistory = "history/1"
+	// AskDeadLetters asks the leader for the oldest open dead letters of a consumer group.
+	AskDeadLetters = "letters/1"
 	// AskSelfReport asks any node for its SelfReport.
 	AskSelfReport = "self/1"
 	// AskMissingTables asks a node which of the given tables its config file does not mention.

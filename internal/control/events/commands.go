@@ -14,6 +14,13 @@ func (r *Recorder) RecordCommand(cmd api.Command, result api.Result, began time.
 	switch c := cmd.(type) {
 	case api.Reload: // recorded where it joins SIGHUP
 		return
+	case api.ExplainRow:
+		return
+	case api.SettleLetters:
+		if c.Key != "" {
+			c.Key = "ID"
+		}
+		cmd = c
 	case api.ExplainDocument:
 		if !c.Repair {
 			return

@@ -279,7 +279,7 @@ func TestOperatorApproval_UnblocksMassDeleteAfterRedisReindex(t *testing.T) {
 	}
 
 	w.setBackfillState(&b, "redis", backfill.Done, 3, nil)
-	w.expectFault("kafkasync store adopt search")
+	w.expectFault("kafkasync deletes")
 
 	result, err := w.ExecuteStoreCommand(t.Context(), adopt)
 	if err != nil || !strings.Contains(result.Text, "approves the deletes at the end of the reindex") {

@@ -46,7 +46,7 @@ func TestPass_UsesBackfillForWriteOnlyTarget(t *testing.T) {
 		t.Errorf("got %+v, want the sweep held for an emptied table", gen.Passes.Last)
 	}
 
-	w.expectFault("kafkasync store adopt search")
+	w.expectFault("kafkasync deletes")
 	if _, err := w.ExecuteStoreCommand(t.Context(), api.ManageStore{Store: "search", Do: "adopt"}); err != nil {
 		t.Fatal(err)
 	}

@@ -130,6 +130,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		Name:       n.name,
 		Stores:     n.stores,
 		Delays:     n.delays,
+		Consumers:  parts.Consumers,
 		Logger:     log,
 		Reload:     parts.Reload,
 		Executed:   n.events.RecordCommand,

@@ -8,8 +8,11 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/control/admin"
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/control/consumerops"
 	"github.com/kafkasync/kafkasync/internal/control/database"
 	"github.com/kafkasync/kafkasync/internal/control/installation"
 	"github.com/kafkasync/kafkasync/internal/control/leader"
@@ -46,6 +49,7 @@ type Dependencies struct {
 	Groups      status.Groups
 	Topics      scan.Trimmer
 	StoreGroups leader.Groups
+	Consumers   admin.Consumers // may be nil
 	Raft        raftstate.Config
 	Timing      Timing
 
@@ -93,6 +97,8 @@ func ProductionDependencies(cfg *config.Config) Dependencies {
 	deps.CheckMachine = func() *kafkasync.Fault { return cmp.Or(machine.DiskFault(dir), machine.DescriptorFault()) }
 
 	if !cfg.Embedded {
+		access := consumer.Config{Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token}
+		deps.Consumers = &consumerops.Commands{Kafka: access}
 		deps.Records = kafka.NewRecords(cfg.Kafka, cfg.Name)
 		deps.FindReaders = func(ctx context.Context, topics []string) (map[string][]string, error) {
 			return kafka.FindReaders(ctx, cfg.Kafka, topics)

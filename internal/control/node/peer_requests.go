@@ -33,6 +33,8 @@ func (n *Node) handlePeerRequest(ctx context.Context, payload []byte) ([]byte, e
 		return json.Marshal(n.report.SelfReport())
 	case cluster.AskHistory:
 		return json.Marshal(n.report.History())
+	case cluster.AskDeadLetters:
+		return cluster.HandleRequest(q, func(group string) ([]api.DeadLetter, error) { return n.report.OwnDeadLetters(ctx, group) })
 
 	case cluster.AskRecordEvents:
 		return cluster.HandleRequest(q, func(events []api.Event) (bool, error) {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
@@ -35,6 +36,8 @@ type letterMonitor struct {
 	mayDelete func() bool
 	log       *slog.Logger
 	topics    map[string]*letterTopic
+
+	sets atomic.Pointer[map[string]*deadletter.Set] // those of topics, for other goroutines
 }
 
 type letterTopic struct {
@@ -73,7 +76,7 @@ func (m *letterMonitor) update(ctx context.Context, groups []kafka.Group) {
 			}
 		}
 	}
-	m.topics = topics
+	m.follow(topics)
 
 	// The order is random, so that a slow topic does not always use up the time of the same others.
 	for _, t := range topics {
@@ -84,6 +87,17 @@ func (m *letterMonitor) update(ctx context.Context, groups []kafka.Group) {
 			m.deleteExpired(ctx, t)
 		}
 	}
+}
+
+// follow replaces the topics that the monitor follows.
+func (m *letterMonitor) follow(topics map[string]*letterTopic) {
+	sets := map[string]*deadletter.Set{}
+	for name, t := range topics {
+		sets[name] = t.set
+	}
+
+	m.topics = topics
+	m.sets.Store(&sets)
 }
 
 func (m *letterMonitor) deleteExpired(ctx context.Context, t *letterTopic) {

@@ -87,7 +87,7 @@ func (c *consumerMonitor) run(ctx context.Context) {
 			c.last = nil
 			c.memberless = nil
 			c.lags = lagMeter{reader: c.lags.reader}
-			c.letters.topics = nil
+			c.letters.follow(nil)
 			next = began
 		case !began.Before(next):
 			if err := c.pollOnce(ctx); failed.IsNewError(err) && ctx.Err() == nil {

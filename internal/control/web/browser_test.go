@@ -155,8 +155,8 @@ func pressButtons(t *testing.T) {
 	got := openInBrowser(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
 	want := "width 390, As of; width 1200, As of; Resume billing: Invalid token.; Resume billing: Done.; " +
 		"Retry: Done.; Repair: Done.; " +
-		"Acknowledge: Done.; Resume: Done.; Rebuild: Done.; "
-	if got != want || len(r.commands) != 6 {
+		"Acknowledge: Done.; Resume: Done.; Cancel: Done.; Rebuild: Done.; Rebuild: Done.; "
+	if got != want || len(r.commands) != 8 {
 		t.Errorf("got %q and the commands %v, want %q and one command for each button", got, r.commands, want)
 	}
 }

@@ -40,6 +40,10 @@ func (h *handlers) addCommandRoutes(mux *http.ServeMux) {
 	addCommandRoute(h, mux, "acknowledge", func(*api.Acknowledge, *http.Request) {})
 	addCommandRoute(h, mux, "consumers/forget", func(*api.ForgetConsumer, *http.Request) {})
 	addCommandRoute(h, mux, "consumers/rebuild", func(*api.RebuildConsumer, *http.Request) {})
+	addCommandRoute(h, mux, "consumers/explain", func(*api.ExplainRow, *http.Request) {})
+	addCommandRoute(h, mux, "consumers/redrive", func(o *api.SettleLetters, _ *http.Request) { o.Discard = false })
+	addCommandRoute(h, mux, "consumers/discard", func(o *api.SettleLetters, _ *http.Request) { o.Discard = true })
+	addCommandRoute(h, mux, "consumers/skip", func(*api.SkipMessage, *http.Request) {})
 	addCommandRoute(h, mux, "deletes", func(*api.DecideDeletes, *http.Request) {})
 	addCommandRoute(h, mux, "reload", func(*api.Reload, *http.Request) {})
 

@@ -27,7 +27,7 @@ func (h *handlers) serveLogin(w http.ResponseWriter, r *http.Request) {
 	// The address is relative, because a proxy may serve the pages under a prefix.
 	back := "./"
 	switch page := r.URL.Query().Get("page"); page {
-	case "store", "tables", "events":
+	case "store", "tables", "events", "consumers", "consumer", "backfills", "deletes":
 		back += page
 	}
 	if query, err := url.ParseQuery(r.URL.Query().Get("query")); err == nil && len(query) > 0 {

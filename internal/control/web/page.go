@@ -17,13 +17,19 @@ import (
 //go:embed page.html
 var pageHTML string
 
+//go:embed page_consumers.html
+var consumersHTML string
+
+//go:embed page_backfills.html
+var backfillsHTML string
+
 //go:embed page.css
 var pageCSS string
 
 //go:embed page.js
 var pageJS string
 
-// page renders the overview, and the store, tables and events pages. They work without JavaScript;
+// page renders the overview and all other pages. They work without JavaScript;
 // the script refetches the page and changes what differs. The pages load no external
 // resources, so they work without internet access.
 type page struct {
@@ -43,7 +49,7 @@ func newPage() (*page, error) {
 		"joined":  human.ListUpTo,
 		"blocks":  blocksOf,
 		"rate":    human.FormatRate,
-	}).Parse(pageHTML)
+	}).Parse(pageHTML + consumersHTML + backfillsHTML)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the status page: %w", err)
 	}
@@ -76,6 +82,7 @@ type pageLayout struct {
 	Cluster     api.Cluster
 	NodeLinks   []nodeLink // shown while this node does not respond
 	Verdict     health.Verdict
+	Withheld    int // the number of entries in the list of withheld deletes
 	CSS         template.CSS
 	JS          template.JS
 
@@ -91,6 +98,7 @@ func (h *handlers) newPageLayout(r *http.Request, name string, s *api.Status) pa
 		Cluster:     s.Cluster,
 		NodeLinks:   h.linksToNodes(s.Cluster.Nodes),
 		Verdict:     health.Evaluate(s, now),
+		Withheld:    len(s.WithheldDeletes),
 		CSS:         template.CSS(pageCSS),
 		JS:          template.JS(pageJS),
 		now:         now,
@@ -142,6 +150,9 @@ func (l *pageLayout) viewProblems(problems []health.Problem) []problemView {
 
 		if !p.Since.IsZero() {
 			views[i].Began = l.formatMoment(p.Since)
+		}
+		if l.Page == "consumer" { // it needs no link to itself
+			views[i].Consumer = ""
 		}
 		if p.Redacted {
 			views[i].Detail = human.Join(". ", p.Detail, "The full text can quote row data, and needs a token.")

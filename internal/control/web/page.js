@@ -151,27 +151,61 @@ async function explainDocument(store, id, token) {
   return result.explanation.reason === "no_row" && trimmed !== id && trimmed !== "" ? give(path, { id: trimmed }, token) : result;
 }
 
-// The form comes and goes with its store, so the document listens for it.
+async function showDocument(part, { dataset, elements }) {
+  const documents = part.querySelector(".documents"), [query, stored] = documents.querySelectorAll("pre");
+  documents.hidden = true;
+
+  const { text, explanation: found } = await explainDocument(dataset.store, elements.document.value, elements.token.value);
+  query.textContent = formatDocument(found.query);
+  stored.textContent = found.compared ? formatDocument(found.stored) : "not read";
+  documents.hidden = Boolean(found.omitted);
+  return text + (found.fields ? "\nFields that differ: " + found.fields.join(", ") : "");
+}
+
+async function showRow(part, { dataset, elements: { table, row: id, hours, token } }) {
+  const story = part.querySelector("pre");
+  story.hidden = true;
+
+  const body = { group: dataset.group, table: table.value.trim(), id: id.value, hours: Number(hours.value) };
+  const { text, row } = await give("api/consumers/explain", body, token.value);
+  const place = (m) => m.topic + " " + JSON.stringify(m.partition) + "@" + JSON.stringify(m.offset);
+  story.textContent = [
+    ...row.messages.map((m) => [m.passed ? "passed " : "pending", m.committed ?? "-", m.op, place(m)].join("  ")),
+    ...row.dead_letters.map((letter) => ["dead   ", letter.at, letter.error].join("  ")),
+    "To resend the row: " + row.resend,
+  ].join("\n");
+  story.hidden = false;
+  return text;
+}
+
+// A backfill from this form approves no deletes: the list of withheld deletes does that.
+async function startBackfill(_, { elements: { pipeline, table, where, group, rate, token } }) {
+  const body = {
+    pipeline: pipeline.value, table: table.value.trim(), where: where.value.trim(),
+    for: group.value.trim(), rate: Number(rate.value), guarded: true,
+  };
+  const { text } = await give("api/backfills", body, token.value);
+  refresh();
+  return text;
+}
+
+// The forms come and go with their subject, so the document listens for them.
 document.addEventListener("submit", async (event) => {
-  const asking = event.target, explain = asking.closest("#explain");
-  if (!explain) return;
+  const asking = event.target, part = asking.closest("#explain, #explain-row, #start");
+  if (!part) return;
   event.preventDefault();
 
-  const outcome = explain.querySelector("p"), documents = explain.querySelector(".documents");
-  const [query, stored] = documents.querySelectorAll("pre"), { document: id, token, give: submit } = asking.elements;
-  submit.disabled = documents.hidden = true;
+  const send = { explain: showDocument, "explain-row": showRow, start: startBackfill }[part.id];
+  const outcome = part.querySelector("[role=status]"), submit = asking.elements.give, label = submit.textContent;
+  Object.assign(submit, { disabled: true, textContent: label + "…" });
   try {
-    const { text, explanation: found } = await explainDocument(asking.dataset.store, id.value, token.value);
-    query.textContent = formatDocument(found.query);
-    stored.textContent = found.compared ? formatDocument(found.stored) : "not read";
-    documents.hidden = Boolean(found.omitted);
+    outcome.textContent = await send(part, asking);
     outcome.className = "";
-    outcome.textContent = text + (found.fields ? "\nFields that differ: " + found.fields.join(", ") : "");
   } catch (problem) {
-    outcome.className = "refused";
     outcome.textContent = problem.message;
+    outcome.className = "refused";
   }
-  submit.disabled = false;
+  Object.assign(submit, { disabled: false, textContent: label });
 });
 
 // Moves the focus to a control, or near its place if it is gone, as Pause removes itself.
@@ -183,7 +217,7 @@ function focusNear(control, section) {
 const dialog = document.getElementById("order");
 if (dialog) {
   const asking = dialog.querySelector("form"), { token, give: submit, leave } = asking.elements;
-  const outcome = document.getElementById("order-outcome");
+  const [outcome, working, late] = ["order-outcome", "order-working", "late-outcome"].map((id) => document.getElementById(id));
   let order, opener;
   document.body.classList.add("scripted");
   // The buttons come and go with their sections, so the document listens for them.
@@ -195,9 +229,11 @@ if (dialog) {
     document.getElementById("order-effect").textContent = order.effect;
     document.getElementById("order-command").textContent = order.command;
     outcome.textContent = "";
+    working.hidden = late.hidden = true;
     if (submit) Object.assign(submit, { textContent: target.textContent, disabled: false });
     dialog.showModal();
   });
+  late.addEventListener("click", () => (late.hidden = true));
   leave.addEventListener("click", () => dialog.close());
   dialog.addEventListener("close", () => focusNear(opener.button, opener.section));
   asking.addEventListener("submit", async (event) => {
@@ -205,6 +241,8 @@ if (dialog) {
     const given = order, told = [];
     let refused = false;
     submit.disabled = true; // also afterwards: a second click would begin a rebuild anew
+    working.hidden = false;
+    outcome.hidden = true; // it may hold the refusal of the last try
     try {
       for (const body of JSON.parse(given.bodies)) told.push((await give(given.path, body, token.value)).text);
     } catch (problem) {
@@ -212,7 +250,14 @@ if (dialog) {
       refused = true;
     }
     refresh();
-    if (given !== order) return; // the dialog is about another order by now
+    if (given !== order || !dialog.open) { // the dialog is closed, or about another order by now
+      Object.assign(late, { textContent: given.command + "\n" + told.join("\n"), hidden: false });
+      late.classList.toggle("refused", refused);
+      return;
+    }
+
+    working.hidden = true;
+    outcome.hidden = false;
     outcome.textContent = told.join("\n");
     outcome.classList.toggle("refused", refused);
     submit.disabled = !refused;

@@ -127,7 +127,7 @@ func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 
 	want := []string{
 		"pipeline resume billing", "store retry search", "store verify search --repair", "acknowledge",
-		"backfill resume 3", "consumer rebuild indexer",
+		"backfill resume 3", "backfill cancel 3", "consumer rebuild cache", "consumer rebuild indexer",
 		"store verify search", "store rebuild search", "store retry search", "store verify search --repair",
 	}
 	if !slices.Equal(shown, want) {
@@ -138,7 +138,6 @@ func TestPage_ButtonsSendTheirCommands(t *testing.T) {
 	for _, o := range r.commands {
 		given = append(given, strings.TrimPrefix(o.CommandLine(), "kafkasync "))
 	}
-	want[slices.Index(want, "consumer rebuild indexer")] = "backfill start shop --table public.products --for indexer --new"
 	if !slices.Equal(given, want) {
 		t.Errorf("got the commands %q, want %q", given, want)
 	}

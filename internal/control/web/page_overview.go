@@ -1,16 +1,17 @@
 package web
 
 import (
-	"cmp"
-	"fmt"
-	"slices"
-
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/status/health"
 	"github.com/kafkasync/kafkasync/internal/lib/human"
+	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 )
 
-const maxProblems = 10
+const (
+	maxProblems = 10
+	// maxListed bounds each of the lists that can have an entry for every table.
+	maxListed = 20
+)
 
 // overview is the data of the status page.
 type overview struct {
@@ -28,6 +29,9 @@ type overview struct {
 	Gaps      []health.GapSum
 	Repairs   []health.RepairSum
 	Notices   []api.Notice
+	Deletes   []deletesView
+
+	MoreGaps, MoreRepairs, MoreNotices, MoreDeletes int // those that are not listed
 
 	ConsumersKnown bool
 	ConsumersNote  string // what the list of consumers lacks
@@ -37,15 +41,6 @@ type pipelineView struct {
 	api.Pipeline
 	Activities []health.ProgressLine
 	Rate, Lag  chart
-}
-
-type consumerView struct {
-	api.Consumer
-	LagTime string
-	Note    string
-	Worst   string // the topic with the largest lag; "" if there is only one topic
-
-	Buttons []health.StatusPageButton
 }
 
 type delayView struct {
@@ -85,7 +80,11 @@ func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minu
 	}
 
 	o.Stores = o.storeRows(s.Stores, history)
-	o.addConsumers(s)
+	worst, idle := s.MostLaggingConsumers()
+	o.Consumers, o.Idle = slicesx.Map(worst, newConsumerView), idle
+
+	withheld, more := firstOf(s.WithheldDeletes, maxListed)
+	o.Deletes, o.MoreDeletes = slicesx.Map(withheld, newDeletesView), more
 
 	for _, d := range api.SummarizeDelayMessagesByDelay(s.Delays) {
 		shown := delayView{DelaySum: d, Due: human.TimeUntilDue(d.Waiting, d.NextDue, now)}
@@ -99,21 +98,8 @@ func newOverview(layout pageLayout, s *api.Status, history map[string][]api.Minu
 		o.Nodes = append(o.Nodes, nodeView{n, health.FormatRaftLag(n, s.Cluster.Leader)})
 	}
 
-	o.Gaps = health.SummarizeGaps(s.Gaps)
-	o.Repairs = health.SummarizeRepairs(s.Repairs)
-	o.Notices = s.Notices
+	o.Gaps, o.MoreGaps = firstOf(health.SummarizeGaps(s.Gaps), maxListed)
+	o.Repairs, o.MoreRepairs = firstOf(health.SummarizeRepairs(s.Repairs), maxListed)
+	o.Notices, o.MoreNotices = firstOf(s.Notices, maxListed)
 	return o
-}
-
-func (o *overview) addConsumers(s *api.Status) {
-	var worst []api.Consumer
-	worst, o.Idle = s.MostLaggingConsumers()
-	for _, c := range worst {
-		shown := consumerView{Consumer: c, LagTime: health.ConsumerLagTime(&c), Note: health.ConsumerState(&c), Buttons: []health.StatusPageButton{health.ConsumerRebuildButton(&c)}}
-		if len(c.Topics) > 1 && c.Lag > 0 {
-			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Lag, b.Lag) })
-			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.WithCommas(worst.Lag), worst.Topic)
-		}
-		o.Consumers = append(o.Consumers, shown)
-	}
 }

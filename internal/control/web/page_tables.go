@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -19,6 +20,7 @@ const tablesPerPage = 200
 // tablesPage is the data of the tables page.
 type tablesPage struct {
 	pageLayout
+	listPage
 	Search    string
 	Pipeline  string   // the selected pipeline; "": all
 	Pipelines []string // the choices for Pipeline
@@ -26,8 +28,6 @@ type tablesPage struct {
 	All       bool     // the tables of tenants are listed one by one
 	Found     int
 	Rows      []tableRow
-	Range     string // the range of rows shown, if the result has several pages
-	Back, On  string // links to the previous and next page; "" if there is none
 }
 
 // tableRow is a table with its state and its problems.
@@ -40,6 +40,8 @@ type tableRow struct {
 	// fraction of rows backfilled; -1 without a running backfill of known size
 	Share float64
 	rank  int // sort order; tables with a problem come first
+
+	backfills []*api.Backfill // the unfinished ones
 
 	// List is the link to the tables of a row that stands for several; otherwise "".
 	List string
@@ -54,11 +56,8 @@ func newTablesPage(layout pageLayout, s *api.Status, query url.Values) *tablesPa
 		t.Pipelines = append(t.Pipelines, p.Name)
 	}
 
-	words := strings.Fields(strings.ToLower(t.Search))
-	rows := slices.DeleteFunc(tableRows(s), func(r tableRow) bool {
-		return t.Pipeline != "" && r.Pipeline != t.Pipeline ||
-			slices.ContainsFunc(words, func(word string) bool { return !strings.Contains(strings.ToLower(r.Table), word) })
-	})
+	matches := searchFor(t.Search)
+	rows := slices.DeleteFunc(tableRows(s), func(r tableRow) bool { return t.Pipeline != "" && r.Pipeline != t.Pipeline || !matches(r.Table) })
 	t.Found = len(rows)
 
 	t.All = query.Get("tables") == "all"
@@ -71,43 +70,11 @@ func newTablesPage(layout pageLayout, s *api.Status, query url.Values) *tablesPa
 		slices.SortStableFunc(rows, func(a, b tableRow) int { return cmp.Compare(b.Rate, a.Rate) })
 	}
 
-	number, err := strconv.Atoi(query.Get("page"))
-	if err != nil {
-		number = 1
-	}
-	number = min(max(number, 1), max(1, (len(rows)+tablesPerPage-1)/tablesPerPage))
-
-	first := (number - 1) * tablesPerPage
-	last := min(len(rows), first+tablesPerPage)
-	t.Rows = rows[first:last]
-	if len(t.Rows) < len(rows) {
-		t.Range = human.WithCommas(first+1) + " to " + human.WithCommas(last)
-	}
-
-	if first > 0 {
-		t.Back = t.pageURL(number - 1)
-	}
-	if last < len(rows) {
-		t.On = t.pageURL(number + 1)
+	t.Rows, t.listPage = pageOf(rows, tablesPerPage, "tables", query)
+	for i := range t.Rows {
+		t.Rows[i].describeBackfills()
 	}
 	return t
-}
-
-func (t *tablesPage) pageURL(page int) string {
-	query := url.Values{"page": {strconv.Itoa(page)}}
-	if t.Search != "" {
-		query.Set("q", t.Search)
-	}
-	if t.Pipeline != "" {
-		query.Set("pipeline", t.Pipeline)
-	}
-	if t.ByRate {
-		query.Set("sort", "rate")
-	}
-	if t.All {
-		query.Set("tables", "all")
-	}
-	return "tables?" + query.Encode()
 }
 
 // describeTableRow keeps tables with a problem or a backfill apart from their namesakes.
@@ -122,6 +89,10 @@ func (t *tablesPage) mergeRows(pattern string, group []*tableRow) tableRow {
 	sum.Table = api.TableLabel(pattern, len(group))
 	sum.State = api.CommonPattern(slicesx.Map(group, func(r *tableRow) string { return r.State }))
 	sum.Share = -1
+	sum.backfills = nil
+	if len(first.backfills) > 0 {
+		sum.State += "; they have unfinished backfills"
+	}
 
 	words := t.Search + " " + strings.ReplaceAll(pattern, "*", " ")
 	sum.List = "tables?" + url.Values{"tables": {"all"}, "pipeline": {first.Pipeline}, "q": {strings.TrimSpace(words)}}.Encode()
@@ -165,12 +136,15 @@ func tableRows(s *api.Status) []tableRow {
 		}
 	}
 
-	for _, b := range s.Backfills {
-		if b.State == "running" && b.Why != "refresh" {
-			r := at(b.Pipeline, b.Table)
-			r.State += "; its rows are being sent: " + b.Progress()
-			r.Share = b.Share()
-			r.rank = min(r.rank, 2)
+	for _, b := range health.UnfinishedBackfills(s, func(*api.Backfill) bool { return true }) {
+		r := at(b.Pipeline, b.Table)
+		r.backfills = append(r.backfills, b)
+		r.rank = min(r.rank, 2)
+	}
+
+	for i := range s.WithheldDeletes {
+		if d := &s.WithheldDeletes[i]; d.Kind == api.DeletesOfSweep {
+			at(d.Pipeline, d.Tables[0]).addProblem(health.Problem{What: "it has shrunk, so the delete guard withholds the deletes of " + d.What()})
 		}
 	}
 
@@ -197,6 +171,27 @@ func tableRows(s *api.Status) []tableRow {
 		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.Table, b.Table), cmp.Compare(a.Pipeline, b.Pipeline))
 	})
 	return all
+}
+
+// describeBackfills adds a table's first backfills to its state. Many consumers can have one each.
+func (r *tableRow) describeBackfills() {
+	const maxBackfills = 3
+
+	listed, more := firstOf(r.backfills, maxBackfills)
+	for _, b := range listed {
+		doing := fmt.Sprintf("backfill %d is %s", b.ID, b.Shown())
+		if b.Withheld {
+			doing = "its rows were sent"
+		} else if b.Shown() == "running" {
+			doing = "its rows are being sent"
+			r.Share = b.Share()
+		}
+
+		r.State += "; " + doing + strings.TrimPrefix(b.Label(), b.Table) + ": " + b.Progress()
+	}
+	if more > 0 {
+		r.State += "; and " + human.Pluralize(more, "more backfill")
+	}
 }
 
 // describeDestination says where the changes of a captured table go.

@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"net/http"
+	"net/url"
 	"regexp"
 	"slices"
 	"strings"
@@ -194,15 +195,20 @@ func TestPage_EscapesMarkupInNames(t *testing.T) {
 	const evil = `"></title></script><script>alert(1)</script><!--`
 	s := api.Status{
 		Pipelines: []api.Pipeline{{Name: evil, LastError: lastError(evil, ""), Tables: []string{evil}}},
-		Consumers: []api.Consumer{{Group: evil}},
-		Stores:    []api.Store{{Name: "search", Kind: evil, Table: evil, StaleStage: evil}},
+		Consumers: []api.Consumer{{Group: evil, DeadLetters: []api.DeadLetters{{Topic: evil, Open: 1}}}},
+		Backfills: []api.Backfill{{Table: evil, Where: evil, For: evil, State: "running"}},
+
+		WithheldDeletes: []api.WithheldDeletes{{ID: evil, Tables: []string{evil}, Why: evil}},
+
+		Stores: []api.Store{{Name: "search", Kind: evil, Table: evil, StaleStage: evil}},
 	}
 	events := []api.Event{{Kind: evil, Store: "search", Text: evil}}
 
 	for _, path := range []string{
 		"/", "/tables", "/tables?q=%22%3E%3Cscript%3Ealert(1)", "/store?name=search", "/events",
+		"/consumers", "/consumer?name=" + url.QueryEscape(evil), "/backfills", "/deletes",
 	} {
-		body := pageAt(t, path, &reporter{status: s, events: events}).body
+		body := pageAt(t, path, &reporter{status: s, events: events, letters: []api.DeadLetter{{Key: evil, Error: evil}}}).body
 		if strings.Contains(body, "<script>alert") || strings.Contains(body, "<!--") {
 			t.Errorf("%s: got a name as HTML, want it escaped", path)
 		}

@@ -100,7 +100,7 @@ func fill(v reflect.Value, field string) {
 // startFilledServer serves a status, events and metrics in which every field is set.
 func startFilledServer(t *testing.T, cfg web.Config) string {
 	t.Helper()
-	r := &reporter{status: filled[api.Status](), events: filled[[]api.Event]()}
+	r := &reporter{status: filled[api.Status](), events: filled[[]api.Event](), letters: filled[[]api.DeadLetter]()}
 
 	metrics := web.NewMetrics(func() bool { return true },
 		filled[[]pipeline.Snapshot], filled[map[string]api.PipelineMetrics], filled[[]api.DelayMetrics])
@@ -121,6 +121,7 @@ func shownTexts(t *testing.T, url string, prepare func(*http.Request)) []string 
 	for _, path := range []string{
 		"/", "/tables", "/tables?tables=all", "/store?name=zq_Store.Name_qz", "/events", "/metrics", "/healthz", "/readyz",
 		"/api/status", "/api/status?tables=summary", "/api/backfills", "/api/stores", "/api/events",
+		"/consumers", "/consumer?name=zq_Consumer.Group_qz", "/backfills", "/deletes", "/api/deletes",
 	} {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url+path, http.NoBody)
 		if err != nil {

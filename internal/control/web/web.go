@@ -56,6 +56,8 @@ type Reporter interface {
 	// History returns this node's data for the last hour, by pipeline, oldest minute first. It does
 	// not query other nodes.
 	History() map[string][]api.Minute
+	// DeadLetters returns the oldest open dead letters of a consumer group, which are row data.
+	DeadLetters(ctx context.Context, group string) ([]api.DeadLetter, error)
 	// Events returns the last events, the oldest first. It does not query other nodes.
 	Events() []api.Event
 	// Ready returns nil when the quorum is reachable and this node has caught up with it.

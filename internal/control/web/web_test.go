@@ -44,7 +44,8 @@ type reporter struct {
 
 	later atomic.Pointer[api.Status] // if set: replaces status
 
-	events []api.Event
+	events  []api.Event
+	letters []api.DeadLetter
 
 	commands []api.Command // the commands received
 	result   api.Result
@@ -67,6 +68,10 @@ func (r *reporter) Status(context.Context) api.Status {
 func (r *reporter) Summary(ctx context.Context) api.Status { return r.Status(ctx).Summarized() }
 
 func (r *reporter) History() map[string][]api.Minute { return r.hours }
+
+func (r *reporter) DeadLetters(context.Context, string) ([]api.DeadLetter, error) {
+	return r.letters, nil
+}
 
 func (r *reporter) Events() []api.Event { return r.events }
 

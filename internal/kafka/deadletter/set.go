@@ -35,6 +35,9 @@ type Set struct {
 	closed    map[uint64]letter // by the resolutions of the running Update
 	closedAll map[string]place  // by consumer
 	dropped   map[string]place  // by consumer, the last letter that did not fit
+
+	listing wait.Mutex       // guards listed
+	listed  map[place]Letter // see Oldest
 }
 
 // span holds the offsets that have been read.

@@ -3,7 +3,6 @@ package diagnosis
 import (
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
@@ -54,8 +53,10 @@ func describeIdleness(c *api.Consumer) (title string, text condition.Text) {
 	if m.Failing {
 		title = fmt.Sprintf("Consumer %s is blocked by the message at %s", c.Group, message)
 		text.Detail = "the message has kept failing for " + idle
-		text.Fix = "repair the row or the handler: the consumer's log has the error\n" +
-			"to set such messages aside from now on, set Config.DeadLetters"
+		text.Fix = "repair the row or the handler: the consumer's log has the error"
+		if len(c.DeadLetters) == 0 {
+			text.Fix += "\nto set such messages aside from now on, set Config.DeadLetters"
+		}
 	}
 
 	switch {
@@ -65,9 +66,8 @@ func describeIdleness(c *api.Consumer) (title string, text condition.Text) {
 		text.RowData = "it is about " + m.Table
 	}
 
-	skip := quote.Kafkasync("consumer skip", c.Group).WithFlag("--topic", m.Topic).
-		WithFlag("--partition", strconv.Itoa(int(m.Partition))).WithFlag("--offset", strconv.FormatInt(m.Offset, 10))
-	text.SetFix(text.FixSteps() + "\nif the message's row may stay stale, stop the consumer, and run: " + step.Command(skip.String()))
+	skip := api.SkipMessage{Group: c.Group, Topic: m.Topic, Partition: m.Partition, Offset: m.Offset}
+	text.SetFix(text.FixSteps() + "\nif the message's row may stay stale, stop the consumer, and run: " + step.Command(skip.CommandLine()))
 	return title, text
 }
 

@@ -222,7 +222,7 @@ func TestConditions_DoNotAdviseWaitingForReindexThatIsHeld(t *testing.T) {
 
 	causes()[condition.HeldSweep](f, f.Record.Next)
 	got := Conditions(f)[0]
-	if got.Kind != condition.DataLost || !strings.Contains(got.Fix, "kafkasync store adopt s") {
+	if got.Kind != condition.DataLost || !strings.Contains(got.Fix, "kafkasync deletes") {
 		t.Errorf("got %+v, want the loss, with the command that ends the reindex", got)
 	}
 }

@@ -70,6 +70,9 @@ func problemOfPart(s *api.Status, c *api.Condition) Problem {
 	p.Also = slicesx.Map(c.Stores, func(name string) string { return "store " + name })
 	p.Grave = isGrave(s, c)
 	p.Buttons = buttonsOfPart(s, c)
+	if c.Part == api.PartConsumer && c.Kind != condition.Unchecked {
+		p.Consumer = c.Names[0]
+	}
 	return p
 }
 

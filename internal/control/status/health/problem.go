@@ -33,6 +33,8 @@ type Problem struct {
 	// All conditions that stop a store share one.
 	Listed string
 
+	Consumer string // the consumer group that has the problem; "" if none
+
 	AfterStore string // the rest of What, if that begins with a store
 	Redacted   bool   // row data was removed from Detail
 

@@ -43,7 +43,7 @@ func TestPass_ResultsAppearInStatus(t *testing.T) {
 		{
 			passes:   record.Passes{Last: last(record.PassProgress{Held: 60})},
 			activity: compared,
-			problem:  "kafkasync store adopt search",
+			problem:  "kafkasync deletes",
 		},
 		{
 			passes: record.Passes{

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 const pipelineName = "shop"
@@ -101,7 +102,7 @@ func (w *world) followFix(status *api.Status, c *api.Condition) {
 		}
 	default:
 		if !w.followRenames(c) {
-			w.approveDeletes(c)
+			w.approveDeletes(status, c)
 		}
 	}
 }
@@ -159,7 +160,7 @@ func (w *world) skipMessageOfDroppedTable(status *api.Status, r *reader) {
 }
 
 // approveDeletes runs the printed approvals, except for a table whose restore has failed.
-func (w *world) approveDeletes(c *api.Condition) {
+func (w *world) approveDeletes(status *api.Status, c *api.Condition) {
 	isPrinted := func(command api.Command) bool { return strings.Contains(c.Fix, command.CommandLine()) }
 
 	for _, name := range append(allNames(), linesTable) {
@@ -174,10 +175,15 @@ func (w *world) approveDeletes(c *api.Condition) {
 		}
 	}
 
-	// For several tables, the status prints a dry run.
-	all := approvalOf("*.*")
-	if dryRun := (api.ForgetTable{Pipeline: all.Pipeline, Table: all.Table, Truncate: true, DryRun: true}); isPrinted(dryRun) {
-		for _, name := range allNames() {
+	if !strings.Contains(c.Fix, source.DeletesCommand) {
+		return
+	}
+	for _, d := range status.WithheldDeletes {
+		switch name := d.Tables[0]; {
+		case d.Kind == api.DeletesOfSweep && c.Kind != condition.Warning && w.emptied[firstNameOf(name)].IsZero():
+			w.operator.rebuilds++
+			w.command("deletes", api.DecideDeletes{Approve: []string{d.ID}})
+		case d.Kind == api.DeletesOfDrop && c.Kind == condition.Warning:
 			w.forget(name)
 		}
 	}

@@ -163,7 +163,7 @@ func TestElection_DelaysStoreCommands(t *testing.T) {
 func TestElection_DoesNotHideHoldFromAdopt(t *testing.T) {
 	sim.RunStore(t, sim.StoreSetup{Kind: sim.Cache}, func(s *sim.StoreCluster) {
 		s.Deploy(sim.FewItems)
-		s.AwaitStoreError(time.Minute, "kafkasync store adopt search")
+		s.AwaitStoreError(time.Minute, "kafkasync deletes")
 		nodes := leaderAndFollowers(s.Cluster)
 		cutOffBriefly(s.Cluster, nodes[0], sim.ProcessHost(1))
 

@@ -117,10 +117,16 @@ func TestDroppedTables_AreAProblemUntilOperatorDecides(t *testing.T) {
 		if len(warnings) != 1 || countMessages(s, isTruncate) > 0 {
 			t.Fatalf("got the warnings %+v and %d truncates, want one warning and no truncate", warnings, countMessages(s, isTruncate))
 		}
-		s.ExpectText("the warning", warnings[0].Error(), "most tables", "kafkasync table forget shop 'public.*' --truncate")
+		s.ExpectText("the warning", warnings[0].Error(), "most tables", "kafkasync deletes")
 
-		s.Execute("a", "tables/forget", api.ForgetTable{Pipeline: "shop", Table: "public.order_lines"})
-		s.Execute("b", "tables/forget", api.ForgetTable{Pipeline: "shop", Table: "public.*", Truncate: true})
+		withheld := s.Status().WithheldDeletes
+		if len(withheld) != 2 {
+			t.Fatalf("got the withheld deletes %+v, want those of each table", withheld)
+		}
+		s.ExpectText("the first entry", withheld[0].What()+withheld[0].Why, "the dropped public.items", "most tables")
+
+		s.Execute("a", "deletes", api.DecideDeletes{Decline: []string{withheld[1].ID}})
+		s.Execute("b", "deletes", api.DecideDeletes{Approve: []string{withheld[0].ID}})
 		sim.Sleep(time.Minute)
 
 		ofItems := countMessages(s, func(m kafkasync.Message) bool { return isTruncate(m) && m.Topic == "items" })

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/condition/conditiontest"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/target"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -153,6 +154,11 @@ func restartNodesWith(s *sim.StoreCluster, config string) {
 // runPrinted runs the last command of a fix.
 func runPrinted(s *sim.StoreCluster, fix string) {
 	s.T.Helper()
+
+	if strings.HasSuffix(fix, source.DeletesCommand) {
+		s.MustCommand("deletes", api.DecideDeletes{Approve: []string{s.Status().WithheldDeletes[0].ID}})
+		return
+	}
 
 	commands := regexp.MustCompile(`kafkasync (store|pipeline) (\w+) (\w+)( --repair)?`).FindAllStringSubmatch(fix, -1)
 	if commands == nil {

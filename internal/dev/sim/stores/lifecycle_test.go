@@ -211,7 +211,7 @@ func TestVerify_FindsAndRepairsManualEdits(t *testing.T) {
 func TestVerify_EndsWhileReindexAwaitsApproval(t *testing.T) {
 	sim.RunEachTarget(t, []sim.TargetKind{sim.Index, sim.Cache}, func(s *sim.StoreCluster) {
 		s.Deploy(sim.FewItems)
-		s.AwaitStoreError(time.Minute, "kafkasync store adopt search")
+		s.AwaitStoreError(time.Minute, "kafkasync deletes")
 
 		s.Target.Edit("20", []byte(`{"id":20,"name":"by hand"}`))
 		s.MustCommand("stores/search/verify", api.ManageStore{})
@@ -244,7 +244,7 @@ func TestStore_NewQueryThatDropsMostDocumentsWaitsForOperatorApproval(t *testing
 	sim.RunEachTarget(t, []sim.TargetKind{sim.Index, sim.Cache, sim.Receiver}, func(s *sim.StoreCluster) {
 		before := s.Documents(sim.AllItems)
 		s.Deploy(sim.FewItems)
-		s.AwaitStoreError(time.Minute, "kafkasync store adopt search")
+		s.AwaitStoreError(time.Minute, "kafkasync deletes")
 		s.ExpectUnchanged(before, 20*time.Second) // until the leader has forgotten the former process
 
 		if s.Target.Kind != sim.Index {
