@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,7 +52,7 @@ func (op *Operator) decideDeletes(ctx context.Context, cmd api.DecideDeletes) (a
 	for _, group := range slicesx.GroupBy(chosen, batchOfDeletes) {
 		result, err := op.decideBatch(ctx, group, approves, losses)
 		if err != nil && len(texts) > 0 { // no refusal, because something was changed
-			return api.Result{}, fmt.Errorf("%s Then the command failed: %s", strings.Join(texts, " "), err.Error())
+			return api.Result{}, errors.New(strings.Join(texts, " ") + " Then the command failed: " + err.Error())
 		}
 		if err != nil {
 			return api.Result{}, err

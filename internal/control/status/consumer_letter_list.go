@@ -12,7 +12,7 @@ import (
 
 const (
 	// maxListedLetters is how many of a consumer's open dead letters are listed.
-	maxListedLetters = 50
+	maxListedLetters = 40
 	// listTimeout leaves a follower time for its request, and the page for its refresh.
 	listTimeout = cluster.LeaderTimeout - 2*time.Second
 )

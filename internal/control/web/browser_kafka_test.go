@@ -26,13 +26,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/roster"
 	"github.com/kafkasync/kafkasync/internal/control/status"
 	"github.com/kafkasync/kafkasync/internal/control/web"
+	"github.com/kafkasync/kafkasync/internal/datapath/pipeline"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack"
 	"github.com/kafkasync/kafkasync/internal/dev/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/dev/tier"
 	"github.com/kafkasync/kafkasync/internal/kafka/scan"
 	"github.com/kafkasync/kafkasync/sink/kafka"
-	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // securedSite is a node's page, on a broker with ACLs. Its consumers use the Go library.
@@ -94,7 +94,11 @@ func (s *securedSite) startNode() {
 		"sasl.username": "node", "sasl.password": devstack.Password,
 	}}
 
-	n := admintest.NewStreamingNode(t)
+	n := admintest.NewNode(t)
+	n.Source.Memory = n.Source.WithSchemaPrefix("public")
+	n.Start(t)
+	n.AwaitState(t, pipeline.Streaming)
+
 	router, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{})
 	must(t, err)
 	n.Pipelines[0].Router = router
@@ -132,7 +136,7 @@ func (s *securedSite) publish(ids ...int) {
 			{Key: "seq", Value: key},
 			{Key: "ts", Value: strconv.AppendInt(nil, time.Now().UnixMilli(), 10)},
 			{Key: "pipeline", Value: []byte("shop")},
-			{Key: "table", Value: []byte(sourcetest.Items)},
+			{Key: "table", Value: []byte("public.items")},
 		}}
 		must(s.t, s.admin.ProduceSync(s.t.Context(), record).FirstErr())
 	}

@@ -64,7 +64,7 @@ func newLargeCluster() *largeCluster {
 
 	c := &largeCluster{}
 	c.status = *diagnosistest.Status(s)
-	for range 50 { // as many and as long as the leader lists them
+	for range 40 { // as many and as long as the leader lists them
 		c.letters = append(c.letters, api.DeadLetter{
 			Topic: "dead", Source: "items", Table: "public.items", Key: strings.Repeat(`"`, 200), Error: strings.Repeat("<", 500),
 		})

@@ -123,7 +123,7 @@ func TestDroppedTables_AreAProblemUntilOperatorDecides(t *testing.T) {
 		if len(withheld) != 2 {
 			t.Fatalf("got the withheld deletes %+v, want those of each table", withheld)
 		}
-		s.ExpectText("the first entry", withheld[0].What()+withheld[0].Why, "the dropped public.items", "most tables")
+		s.ExpectText("the first entry", withheld[0].What()+withheld[0].Why, "all 1 row of the dropped public.items", "most tables")
 
 		s.Execute("a", "deletes", api.DecideDeletes{Decline: []string{withheld[1].ID}})
 		s.Execute("b", "deletes", api.DecideDeletes{Approve: []string{withheld[0].ID}})

@@ -61,7 +61,8 @@ func TestDeletes_OfSweepAreApprovedOnlyAsShown(t *testing.T) {
 
 		// The approval precedes the gap of the second loss, and its backfill follows it.
 		s.MustCommand("pipelines/shop/pause", api.Pause{})
-		s.LoseSlotBefore(func() { s.DB.Commit(sim.Steps(sourcetest.Delete, 11, 80, "")) })
+		s.DB.LoseSlot()
+		s.DB.Commit(sim.Steps(sourcetest.Delete, 11, 80, ""))
 		s.MustCommand("deletes", approval(&shown))
 		s.MustCommand("pipelines/shop/resume", api.Resume{})
 
