@@ -50,6 +50,7 @@ func TestAdminCommand_ServerReconstructsTheCommandLineTheUserEntered(t *testing.
 		"store verify search --repair", `consumer forget 'x$(y); '\''z'`,
 		"consumer forget -- --yes", "gap close --yes -- shop -a.b", "backfill start shop --table=-a.b",
 		"store rebuild search", "reload", "store drop search --yes",
+		"deletes --approve aa-9,bb", "deletes --decline bb", "backfill pause --for indexer", "backfill start shop --table a.b --guarded",
 	} {
 		words, err := exec.CommandContext(t.Context(), "sh", "-c", `printf '%s\n' `+typed).Output()
 		if err != nil {

@@ -67,14 +67,22 @@ func FoldTenants[T any, K comparable](all []T, describe func(*T) (table string, 
 		has     map[string]bool
 	}
 
+	// Most names are rare, and need no group.
+	names := make([]string, len(all))
+	namesakes := make(map[string]int, len(all))
+	for i := range all {
+		table, _ := describe(&all[i])
+		_, names[i] = source.SplitName(table)
+		namesakes[names[i]]++
+	}
+
 	groups := map[key]*group{}
 	groupOf := make([]*group, len(all))
-	for i := range all {
-		table, kind := describe(&all[i])
-		_, name := source.SplitName(table)
-		if name == "" {
+	for i, name := range names {
+		if name == "" || namesakes[name] <= maxListedSchemas {
 			continue
 		}
+		table, kind := describe(&all[i])
 
 		g := groups[key{name, kind}]
 		if g == nil {
@@ -89,7 +97,7 @@ func FoldTenants[T any, K comparable](all []T, describe func(*T) (table string, 
 		}
 	}
 
-	var folded []T
+	folded := slices.Grow([]T(nil), len(all))
 	for i, g := range groupOf {
 		switch {
 		case g == nil || len(g.entries) <= maxListedSchemas:

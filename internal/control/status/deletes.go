@@ -36,7 +36,7 @@ func withheldSweeps(pipeline string, view *backfill.View) []api.WithheldDeletes 
 			Kind:     api.DeletesOfSweep,
 			Pipeline: pipeline,
 			Tables:   []string{loss.Table},
-			Deletes:  max(0, loss.Had-loss.Left),
+			Deletes:  loss.Had - loss.Left,
 			Of:       loss.Had,
 			Why:      "more than half of the table's rows have vanished, and kafkasync has not seen their deletes, as after a failed restore",
 		}.WithID(slicesx.Map(loss.Gaps, func(g source.Gap) string { return string(g.From) })...)

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
@@ -23,6 +24,8 @@ type allowList struct {
 	constants []string
 	// The sentences of these kinds consist only of names, counts and times.
 	events []api.EventKind
+
+	rules sync.Map // the results of fieldsOf
 }
 
 func newAllowList() *allowList {
@@ -42,8 +45,42 @@ func (l *allowList) allow(owner any, fields string) {
 	l.fields[reflect.TypeOf(owner)] = strings.Fields(fields)
 }
 
-func (l *allowList) allows(owner reflect.Type, field string) bool {
-	return slices.Contains(l.fields[owner], field)
+// fieldRule says how an exported field of a struct is copied.
+type fieldRule struct {
+	index   int
+	listed  bool
+	isWhole bool // all of its value is public
+}
+
+// fieldsOf returns the rules for a struct. It keeps them, because a status can have an entry for
+// each of tens of thousands of tables.
+func (l *allowList) fieldsOf(owner reflect.Type) []fieldRule {
+	if known, ok := l.rules.Load(owner); ok {
+		return known.([]fieldRule)
+	}
+
+	var rules []fieldRule
+	for i := range owner.NumField() {
+		if field := owner.Field(i); field.IsExported() {
+			listed := slices.Contains(l.fields[owner], field.Name)
+			rules = append(rules, fieldRule{index: i, listed: listed, isWhole: listed && isPlain(field.Type)})
+		}
+	}
+
+	l.rules.Store(owner, rules)
+	return rules
+}
+
+// isPlain reports whether a type can hold no struct, whose own fields would decide.
+func isPlain(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Struct, reflect.Interface:
+		return false
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return isPlain(t.Elem())
+	default:
+		return true
+	}
 }
 
 func (l *allowList) allowCluster() {

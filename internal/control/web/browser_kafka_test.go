@@ -213,7 +213,11 @@ func TestConsumerPage_RepairsRowsOnKafkaWithACLsInBrowser(t *testing.T) {
 	stopBlocked()
 	b.press("consumer skip blocked", "will resume at offset 4")
 
-	// Kafka forgets expired offsets as it does those of a deleted group.
+	// Kafka forgets expired offsets as it does those of a deleted group. The group must have been
+	// idle, or it counts as having cleaned up after itself.
+	b.awaitText("#stalled", "Offset 4")
+	b.awaitText("#consumer", "is not running")
+
 	remove := kmsg.NewPtrDeleteGroupsRequest()
 	remove.Groups = []string{"blocked"}
 	_, err := remove.RequestWith(t.Context(), s.admin)

@@ -87,3 +87,21 @@ func TestPage_IsNotWellWhileBackfillsArePausedOrRebuild(t *testing.T) {
 		r.status.Backfills = r.status.Backfills[:2]
 	}
 }
+
+func TestPage_NamesEachShrunkenTableAndOneCommand(t *testing.T) {
+	s := firstStartStatus()
+	s.Backfills = nil
+	for i, table := range []string{"public.orders", "public.products"} {
+		why := lastError(fmt.Sprintf("%s has shrunk from 1,000 to %d rows", table, 50+i), "kafkasync deletes")
+		s.Backfills = append(s.Backfills, api.Backfill{
+			ID: uint64(i + 1), Pipeline: "shop", Table: table, State: "running", Withheld: true, LastError: why,
+		})
+	}
+
+	got := textOf(between(t, pageAt(t, "/", &reporter{status: s}).body, `<section id="verdict"`, "</section>"))
+	for _, want := range []string{"The deletes of 2 tables of pipeline shop are waiting for your approval", "to 50 rows", "to 51 rows", "kafkasync deletes"} {
+		if strings.Count(got, want) != 1 {
+			t.Errorf("got %q, want %q once in it", got, want)
+		}
+	}
+}

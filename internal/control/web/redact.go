@@ -88,9 +88,11 @@ func (l *allowList) copy(to, from reflect.Value, listed bool) {
 }
 
 func (l *allowList) copyStruct(to, from reflect.Value) {
-	for i := range from.NumField() {
-		if field := from.Type().Field(i); field.IsExported() {
-			l.copy(to.Field(i), from.Field(i), l.allows(from.Type(), field.Name))
+	for _, field := range l.fieldsOf(from.Type()) {
+		if field.isWhole {
+			to.Field(field.index).Set(from.Field(field.index))
+		} else {
+			l.copy(to.Field(field.index), from.Field(field.index), field.listed)
 		}
 	}
 

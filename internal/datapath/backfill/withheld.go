@@ -27,7 +27,11 @@ func (w *worker) recordLoss(b *Backfill, count source.RowCount) {
 }
 
 // IsSweepWithheld reports whether the backfill has sent its rows, and the guard withholds its sweep.
-func (b *Backfill) IsSweepWithheld() bool { return b.Withheld && !b.Sent.IsZero() }
+func (b *Backfill) IsSweepWithheld() bool {
+	return b.Withheld && !b.Sent.IsZero() && hasLostMost(b.Rows, b.expectedRows())
+}
+
+func (b *Backfill) expectedRows() int64 { return cmp.Or(b.CountAtEnd, b.CountAtStart) }
 
 // withholds reports whether a backfill makes its table wait for an operator's approval.
 func (v *View) withholds(b *Backfill) bool {
@@ -67,8 +71,8 @@ func (v *View) Losses() (all []Loss) {
 
 	for table, b := range latest {
 		if !approved[table] {
-			had := cmp.Or(b.CountAtEnd, b.CountAtStart)
-			all = append(all, Loss{Table: table, Had: had, Left: b.Rows, Gaps: slicesx.Distinct(slices.Concat(b.Gaps, b.GapsAtEnd))})
+			gaps := slicesx.Distinct(slices.Concat(b.Gaps, b.GapsAtEnd))
+			all = append(all, Loss{Table: table, Had: b.expectedRows(), Left: b.Rows, Gaps: gaps})
 		}
 	}
 
