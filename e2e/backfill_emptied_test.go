@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -61,10 +62,12 @@ func TestBackfill_HoldsBackMassDeleteUntilConfirmedOrTableIsRefilled(t *testing.
 				t.Fatalf("got %d rows in the mirrors, want all %d", have, 2*rows)
 			}
 
-			out, errs, code := sandbox.command(t, "backfill", "start", p.name, "--table", p.schema+".items", "--watch")
-			if code != 0 {
-				t.Fatalf("starting a backfill: got exit status %d, want 0:\n%s%s", code, out, errs)
+			listed, errs, code := sandbox.command(t, "deletes")
+			approval := regexp.MustCompile(`1,500 of 1,500 rows of \S+items, (?s:.*?)--approve (\S+)`).FindStringSubmatch(listed)
+			if code != 0 || approval == nil {
+				t.Fatalf("listing the deletes: got exit status %d, want 0 and those of items:\n%s%s", code, listed, errs)
 			}
+			sandbox.mustRun(t, "deletes", "--approve", approval[1])
 
 			p.exec("DELETE FROM parts; " + insertSQL("parts", 2, rows))
 			if p.schema == "public" {

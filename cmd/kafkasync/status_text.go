@@ -31,7 +31,7 @@ func writeStatus(w io.Writer, s api.Status, allTables bool, now time.Time) error
 
 	appendTableIfNotEmpty(&text, pipelineTableRows(&s))
 	for i := range s.Pipelines {
-		appendPipelineDetails(&text, &s, &s.Pipelines[i], allTables, now)
+		appendPipelineDetails(&text, &s, &s.Pipelines[i], allTables)
 	}
 	appendStores(&text, s.Stores)
 
@@ -190,7 +190,7 @@ func pipelineTableRows(s *api.Status) [][]string {
 }
 
 // appendPipelineDetails prints the details of a pipeline that do not fit into its row.
-func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline, allTables bool, now time.Time) {
+func appendPipelineDetails(text *strings.Builder, s *api.Status, p *api.Pipeline, allTables bool) {
 	listed := maxListedTables
 	if allTables {
 		listed = len(p.Tables)

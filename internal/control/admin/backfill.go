@@ -61,16 +61,13 @@ func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (a
 		return api.Result{}, err
 	}
 
-	text := fmt.Sprintf("The rows of %s will be published. %s the progress.", cluster.FormatTableNames(names), whereListed)
+	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows the progress.", cluster.FormatTableNames(names))
 	if maxRate := m.Backfills.Rate; maxRate > 0 && cmd.Rate > maxRate {
 		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", maxRate)
 	}
 	result.Text = human.Join(" ", text, result.Warning)
 	return result, nil
 }
-
-// whereListed begins a sentence for those who gave a command, whether in a shell or in a browser.
-const whereListed = "The status page and 'kafkasync backfill list' show"
 
 // startBackfills returns a result without its Text.
 func startBackfills(ctx context.Context, m *supervisor.Pipeline, tables []string, cmd api.StartBackfill) (api.Result, error) {
@@ -121,7 +118,8 @@ func describeWithheldDeletes(kind backfill.Kind, tables []string) string {
 			"all stores and consumers will remove the rows that are missing from " + names + "."
 	case backfill.Rebuild:
 		return "The delete guard is withholding the deletes of " + names + ". " +
-			"The consumer gets the rows that exist, and keeps the missing ones until you approve their deletes: see '" + source.DeletesCommand + "'."
+			"The consumer gets the rows that exist, and keeps the missing ones " +
+			"until you approve their deletes: see '" + source.DeletesCommand + "'."
 	default:
 		return ""
 	}

@@ -51,7 +51,12 @@ func (c *Commands) Explain(ctx context.Context, cmd api.ExplainRow, topics []str
 	for i := range story.Messages {
 		m := &story.Messages[i]
 		row.Messages = append(row.Messages, api.RowMessage{
-			Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Op: OperationName(m.Op), Committed: m.Committed, Passed: story.IsPassed(m),
+			Topic:     m.Topic,
+			Partition: m.Partition,
+			Offset:    m.Offset,
+			Op:        OperationName(m.Op),
+			Committed: m.Committed,
+			Passed:    story.IsPassed(m),
 		})
 	}
 
@@ -93,6 +98,7 @@ func (c *Commands) Skip(ctx context.Context, cmd api.SkipMessage) (api.Result, e
 		return api.Result{}, err
 	}
 
-	text := fmt.Sprintf("Consumer %s will resume at offset %d of partition %d of topic %s.", cmd.Group, cmd.Offset+1, cmd.Partition, cmd.Topic)
+	text := fmt.Sprintf("Consumer %s will resume at offset %d of partition %d of topic %s.",
+		cmd.Group, cmd.Offset+1, cmd.Partition, cmd.Topic)
 	return api.Result{Done: true, Text: text}, nil
 }

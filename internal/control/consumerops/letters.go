@@ -58,7 +58,8 @@ func (l *Letters) ForEach(ctx context.Context, c consumer.Config, do func(*consu
 
 func (l *Letters) matches(d *consumer.DeadLetter) bool {
 	isSelected := func(filter, value string) bool { return filter == "" || filter == value }
-	return isSelected(l.Source, d.Topic) && isSelected(l.Consumer, d.Consumer) && isSelected(l.Table, TableOf(d)) && isSelected(l.Key, string(d.Key))
+	return isSelected(l.Source, d.Topic) && isSelected(l.Consumer, d.Consumer) &&
+		isSelected(l.Table, TableOf(d)) && isSelected(l.Key, string(d.Key))
 }
 
 // Redrive sends the selected letters back to their topics, and returns how many it has sent.

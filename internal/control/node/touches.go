@@ -107,7 +107,6 @@ func (n *Node) newBackfillRunner(
 	dependents backfill.Dependents, names backfill.FormerNames, wake <-chan struct{}, log *slog.Logger,
 ) (backfillsFunc, error) {
 	runner, err := backfill.New(backfill.Config{
-		Pipeline:       p.Name,
 		Source:         db,
 		Router:         router,
 		Names:          names,

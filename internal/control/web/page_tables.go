@@ -57,7 +57,9 @@ func newTablesPage(layout pageLayout, s *api.Status, query url.Values) *tablesPa
 	}
 
 	matches := searchFor(t.Search)
-	rows := slices.DeleteFunc(tableRows(s), func(r tableRow) bool { return t.Pipeline != "" && r.Pipeline != t.Pipeline || !matches(r.Table) })
+	rows := slices.DeleteFunc(tableRows(s), func(r tableRow) bool {
+		return t.Pipeline != "" && r.Pipeline != t.Pipeline || !matches(r.Table)
+	})
 	t.Found = len(rows)
 
 	t.All = query.Get("tables") == "all"
@@ -144,7 +146,8 @@ func tableRows(s *api.Status) []tableRow {
 
 	for i := range s.WithheldDeletes {
 		if d := &s.WithheldDeletes[i]; d.Kind == api.DeletesOfSweep {
-			at(d.Pipeline, d.Tables[0]).addProblem(health.Problem{What: "it has shrunk, so the delete guard withholds the deletes of " + d.What()})
+			what := "it has shrunk, so the delete guard withholds the deletes of " + d.What()
+			at(d.Pipeline, d.Tables[0]).addProblem(health.Problem{What: what})
 		}
 	}
 

@@ -114,7 +114,6 @@ type Router interface {
 // Config holds the dependencies and settings of a Runner. Rate, Pacing, Again, Children,
 // SweepIsGuarded, Held, PageRead, Wake, Horizons, Dependents and Timing are optional.
 type Config struct {
-	Pipeline   string // the pipeline's name, for the commands that error messages suggest
 	Source     source.Readable
 	Router     Router
 	Names      FormerNames // may be nil
@@ -171,9 +170,9 @@ type Runner struct{ cfg Config }
 
 // New validates the configuration; it starts nothing.
 func New(cfg Config) (*Runner, error) {
-	if cfg.Pipeline == "" || cfg.Source == nil || cfg.Router == nil || cfg.Repository == nil ||
+	if cfg.Source == nil || cfg.Router == nil || cfg.Repository == nil ||
 		cfg.Refresh == nil || cfg.Logger == nil || cfg.Mode == "" {
-		return nil, errors.New("backfill: pipeline, source, router, store, mode, refresh and logger must be set")
+		return nil, errors.New("backfill: source, router, store, mode, refresh and logger must be set")
 	}
 
 	if cfg.Again == nil {

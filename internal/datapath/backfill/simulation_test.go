@@ -103,7 +103,7 @@ func (s *simulation) run(t *testing.T, change func(*backfill.Config)) (end func(
 	}
 
 	cfg := backfill.Config{
-		Pipeline: "shop", Source: s, Router: router, Repository: s, Mode: backfill.All,
+		Source: s, Router: router, Repository: s, Mode: backfill.All,
 		Logger:  slog.New(slog.DiscardHandler),
 		Refresh: func(string) time.Duration { return 0 },
 		Again:   func(err error) bool { return errors.Is(err, errAgain) },

@@ -87,7 +87,7 @@ func TestSweep_IsPostponedIfSourceTableHasLostMostOfItsRows(t *testing.T) {
 						}
 					}
 					if w.sweeps() != 0 || w.gapsClosed() || !strings.HasPrefix(waits.Error, left.says) ||
-						!strings.Contains(waits.Error, "kafkasync backfill start shop --table public.items") {
+						!strings.Contains(waits.Error, "kafkasync deletes") {
 						t.Fatalf("got %d sweeps and %+v, want none, and why", w.sweeps(), waits)
 					}
 					if got, maxWanted := w.publishedCount(), int(left.to-left.from+1)*4; got > maxWanted {

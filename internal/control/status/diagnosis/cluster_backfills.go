@@ -99,7 +99,8 @@ func describeWithheldSweeps(group []*api.Backfill) api.Condition {
 
 	title := "The deletes of " + b.Table + " are waiting for your approval"
 	if len(tables) > 1 {
-		title = fmt.Sprintf("The deletes of %s of pipeline %s are waiting for your approval", human.Pluralize(len(tables), "table"), b.Pipeline)
+		title = fmt.Sprintf("The deletes of %s of pipeline %s are waiting for your approval",
+			human.Pluralize(len(tables), "table"), b.Pipeline)
 	}
 
 	c := newCondition(api.PartPipeline, b.Pipeline, condition.BackfillWaits, title, text)

@@ -71,8 +71,9 @@ func VerifyAndRebuildButtons(s *api.Store) []StatusPageButton {
 // ConsumerRebuildButton resends all rows of the tables that a consumer reads.
 func ConsumerRebuildButton(c *api.Consumer) StatusPageButton {
 	label := "Rebuild"
-	effect := "All rows of the tables of " + c.Group + " are resent. The consumer then deletes its copies of the rows that no longer exist, " +
-		"unless the delete guard withholds those deletes. Other consumers skip these messages if they use the Go library."
+	effect := "All rows of the tables of " + c.Group + " are resent. " +
+		"The consumer then deletes its copies of the rows that no longer exist, unless the delete guard withholds those deletes. " +
+		"Other consumers skip these messages if they use the Go library."
 
 	if c.Rebuild != "" {
 		label = "Start over"
@@ -84,12 +85,12 @@ func ConsumerRebuildButton(c *api.Consumer) StatusPageButton {
 // DeletesButtons returns the decisions about withheld deletes.
 func DeletesButtons(d *api.WithheldDeletes) []StatusPageButton {
 	ids := []string{d.ID}
-	all := []StatusPageButton{
-		newButton("Delete", "This deletes "+d.What()+". It cannot be undone, and approves no later deletes.", "deletes", api.DecideDeletes{Approve: ids}),
-	}
+	deletes := "This deletes " + d.What() + ". It cannot be undone, and approves no later deletes."
+	all := []StatusPageButton{newButton("Delete", deletes, "deletes", api.DecideDeletes{Approve: ids})}
 
 	if d.Kind == api.DeletesOfDrop {
-		all = append(all, newButton("Keep", "The consumers get no truncate, and keep the dropped rows.", "deletes", api.DecideDeletes{Decline: ids}))
+		const keeps = "The consumers get no truncate, and keep the dropped rows."
+		all = append(all, newButton("Keep", keeps, "deletes", api.DecideDeletes{Decline: ids}))
 	}
 	return all
 }

@@ -27,7 +27,8 @@ func settleButtons(suffix, subject string, redrive api.SettleLetters) []StatusPa
 	discard.Discard = true
 
 	return []StatusPageButton{
-		newButton("Redrive"+suffix, subject+" sent again, to every consumer of their topic. Remove the cause first.", "consumers/redrive", redrive),
+		newButton("Redrive"+suffix, subject+" sent again, to every consumer of their topic. Remove the cause first.",
+			"consumers/redrive", redrive),
 		newButton("Discard"+suffix, subject+" closed. The consumer's copy of their rows stays stale.", "consumers/discard", discard),
 	}
 }
@@ -39,7 +40,8 @@ func SkipButtons(c *api.Consumer) []StatusPageButton {
 		return nil
 	}
 
-	const effect = "The consumer moves past this message. Its row stays stale, and nothing reports that. Stop all processes of the consumer first."
+	const effect = "The consumer moves past this message. Its row stays stale, and nothing reports that. " +
+		"Stop all processes of the consumer first."
 	skip := api.SkipMessage{Group: c.Group, Topic: m.Topic, Partition: m.Partition, Offset: m.Offset}
 	return []StatusPageButton{newButton("Skip", effect, "consumers/skip", skip)}
 }
