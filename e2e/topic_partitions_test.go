@@ -38,16 +38,23 @@ func TestTopics_GetPartitionsByRuleAndTableSize(t *testing.T) {
 
 			s.start(t).awaitState(t, "streaming")
 			p.exec("CREATE TABLE added (id BIGINT PRIMARY KEY)")
-			p.exec("INSERT INTO added VALUES (1)")
+
+			// Without backfills, a row is published only if the table is captured already.
+			lastRow := 0
+			eventually(t, time.Minute, func() string {
+				lastRow++
+				p.exec(fmt.Sprintf("INSERT INTO added VALUES (%d)", lastRow))
+				if len(endOffsets(t, brokers, prefix+"-added")) == 0 {
+					return "got no topic for the new table"
+				}
+				return ""
+			})
 
 			for table, want := range map[string]int{"small": 3, "added": 3, "large": 12, "named": 12} {
 				topic := prefix + "-" + table
-				eventually(t, time.Minute, func() string {
-					if got := len(endOffsets(t, brokers, topic)[topic]); got != want {
-						return fmt.Sprintf("got %d partitions for %s, want %d", got, table, want)
-					}
-					return ""
-				})
+				if got := len(endOffsets(t, brokers, topic)[topic]); got != want {
+					t.Errorf("got %d partitions for %s, want %d", got, table, want)
+				}
 			}
 		})
 	}
