@@ -149,6 +149,9 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 	switch {
 	case err != nil:
 		return found, fmt.Errorf("running the store's query: %w", err)
+	case rejected[id] != nil && gen.lacksRow(ctx, id):
+		found.Reason = record.ReasonNoRow
+		found.Detail = gen.describeIDs(ctx)
 	case rejected[id] != nil:
 		found.Reason = record.ReasonRejected
 		found.Detail = rejected[id].Error()
@@ -170,6 +173,13 @@ func (gen *generation) explainQuery(ctx context.Context, id string) (record.Expl
 		}
 	}
 	return found, nil
+}
+
+// lacksRow tells an ID that no row can have, such as a number beyond the key's type, from a row
+// that the query fails for. Both make the query fail.
+func (gen *generation) lacksRow(ctx context.Context, id string) bool {
+	absent, err := gen.loader.KeysWithoutRow(ctx, []string{id})
+	return err == nil && len(absent) > 0
 }
 
 // describeIDs says what the IDs of the store's documents consist of, because an application may
@@ -210,6 +220,10 @@ func (gen *generation) explain(ctx context.Context, id string) (record.Explanati
 		if edited, err = gen.compareStored(ctx, &found); err != nil {
 			return found, fmt.Errorf("reading the stored document: %w", err)
 		}
+	}
+
+	if found.Reason == record.ReasonNoRow && found.Differs { // the target knows the ID, so its form is right
+		found.Detail = "the table has no row with this id"
 	}
 
 	switch why := gen.cachedRaftState().Rejections()[id]; {

@@ -149,6 +149,7 @@ func newGeneration(s *Store, known *record.Generation, end context.CancelFunc) *
 		AwaitMessages: s.cfg.AwaitMessages,
 		LossDelay:     checkInterval + time.Second,
 		OnRetry:       func() { s.setLastError(taskKey{"reconcile", gen.name}, nil) },
+		OnRestored:    gen.recount,
 		Logger:        s.cfg.Logger,
 		Sample:        gen.sample,
 		Wake:          leader.wakeTasks.Broadcast,

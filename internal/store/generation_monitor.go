@@ -82,6 +82,14 @@ func (gen *generation) countDocuments(ctx context.Context, answer *record.Answer
 	return n, err
 }
 
+// recount keeps the report that ends a repair from having the count of the damaged target.
+func (gen *generation) recount(ctx context.Context) {
+	answer := gen.leader.CachedState()
+	if known := answer.Record.Generation(gen.name); known != nil {
+		_, _ = gen.countDocuments(ctx, answer, known) // the monitor tries again, and reports an error
+	}
+}
+
 // subtractLost corrects a count that includes the documents that another program has deleted.
 func (gen *generation) subtractLost(ctx context.Context, count int64) (int64, error) {
 	counter, ok := gen.target.Reader.(target.LossCounter)

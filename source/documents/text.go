@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
@@ -22,7 +23,7 @@ func InvalidQueryFault(q source.Query, errOffset int, err error) error {
 	}
 
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: queryErr,
+		Class: kafkasync.Wait, Kind: faultkind.InvalidQuery, What: "the query for " + q.Table + " cannot be used", Err: queryErr,
 		Fix: "correct the store's query, and run 'kafkasync reload'; " +
 			"or, if the query is right, fix the schema or the privileges in the database",
 	}

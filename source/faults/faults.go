@@ -98,6 +98,23 @@ func Classify(err error, doing string, explain func(error) (*kafkasync.Fault, er
 	return fault
 }
 
+// NoResponse is the headline for a database that hangs, whichever connection notices that.
+const NoResponse = "the database server does not respond"
+
+// NoResponseFault returns the Fault for a database that hangs, or whose packets are lost. urlKey
+// names its URL in the config file.
+func NoResponseFault(class kafkasync.Class, urlKey string, cause error) *kafkasync.Fault {
+	return &kafkasync.Fault{
+		Class:       class,
+		Kind:        faultkind.DatabaseUnreachable,
+		What:        NoResponse,
+		Err:         cause,
+		Unreachable: true,
+		Fix: "check whether the database server hangs or is overloaded, and check the network to it\n" +
+			"if it has never responded, correct host and port in " + urlKey + ", or allow the connection through the firewall",
+	}
+}
+
 // NewRetryableFault returns a Fault of class Wait: the pipeline retries until the cause is removed.
 func NewRetryableFault[T string | step.List](what string, fix T) *kafkasync.Fault {
 	return new(kafkasync.Fault{Class: kafkasync.Wait, What: what}).WithFix(step.From(fix))

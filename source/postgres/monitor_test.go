@@ -341,7 +341,7 @@ func TestWatchdog_AbortsOnUnreachableServer(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
 	if err := s.CheckReachable(ctx); !kafkasync.Unreachable(err) ||
-		!strings.Contains(err.Error(), "the server does not respond") {
+		!strings.Contains(err.Error(), "the database server does not respond") {
 		t.Errorf("got %v, want a server that does not respond", err)
 	}
 

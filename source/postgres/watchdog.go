@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -68,11 +69,12 @@ func (w *watchdog) unreachableFault(silent time.Duration, err error) error {
 		err = known.Err // drop its advice, which Fix below replaces
 	}
 
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, Unreachable: true, Err: err,
-		What: fmt.Sprintf("the server at %s does not respond%s: it has sent nothing for %s, and accepts no new connection", w.server, to, silent.Round(time.Second)),
-		Fix:  "check the network between this machine and the server (in a cluster, another node takes over if it can reach the server)",
+	silence := fmt.Errorf("the server at %s does not respond%s: it has sent nothing for %s, and accepts no new connection",
+		w.server, to, silent.Round(time.Second))
+	if err != nil {
+		silence = fmt.Errorf("%w: %w", silence, err)
 	}
+	return faults.NoResponseFault(kafkasync.Wait, "source.postgres.url", silence)
 }
 
 // isWalsenderDecoding reports whether the walsender with this PID is busy, rather than waiting for

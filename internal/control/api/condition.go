@@ -48,7 +48,12 @@ func (c *Condition) ProblemIDs() []string {
 	}
 	aspect = human.Join(":", aspect, c.Subject)
 
-	return slicesx.Map(c.Names, func(name string) string { return string(c.Part) + "/" + name + "/" + aspect })
+	return slicesx.Map(c.Names, func(name string) string { return ProblemID(c.Part, name, aspect) })
+}
+
+// ProblemID returns the ID of one problem of a part.
+func ProblemID(part Part, name, aspect string) string {
+	return string(part) + "/" + name + "/" + aspect
 }
 
 // WithTexts returns a copy of the status, in which each condition has the text that textOf returns.

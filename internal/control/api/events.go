@@ -24,7 +24,7 @@ type Event struct {
 	AfterStore string `json:"after_store,omitempty"`
 	// Detail is absent without a token. Like Text, it quotes no row data.
 	Detail string `json:"detail,omitempty"`
-	// ForVisitors is a problem's AfterStore, or else its Text, as a request without a token gets it.
+	// ForVisitors is AfterStore, or else Text, as a request without a token gets it.
 	// It is stored, but no response has it.
 	ForVisitors string `json:"for_visitors,omitempty"`
 }
@@ -97,4 +97,14 @@ type Problem struct {
 	ID    string    `json:"id"`
 	Since time.Time `json:"since"`
 	Text  string    `json:"text"` // the headline, without row data
+}
+
+// UnconfirmedProblem is a problem that the last leader has left, and that the new one has had no
+// chance to check.
+type UnconfirmedProblem struct {
+	ID    string    `json:"id"`
+	Since time.Time `json:"since"`
+	Text  string    `json:"text"` // the headline that the problem began with, without row data
+	// ForVisitors is Text, as a request without a token gets it.
+	ForVisitors string `json:"for_visitors,omitempty"`
 }

@@ -116,7 +116,7 @@ func (s *Store) StaleText() string {
 func (s *Store) StalenessClause() string {
 	text := "is " + human.Seconds(s.StaleSeconds) + " behind"
 	if s.StaleStage != "" {
-		text += ", and waits for " + s.StaleStage.Text()
+		text += ", and waits for " + s.WaitsFor()
 	}
 	return text + " (bound: " + human.Seconds(s.StaleBoundSeconds) + ")"
 }

@@ -34,6 +34,8 @@ type Status struct {
 	Conditions []Condition `json:"conditions,omitempty"`
 	// Problems says since when each problem has lasted. It is absent if there is none.
 	Problems []Problem `json:"problems,omitempty"`
+	// Unconfirmed is absent, except shortly after a leader change or a restart.
+	Unconfirmed []UnconfirmedProblem `json:"unconfirmed_problems,omitempty"`
 	// ConsumersKnown is false while Kafka has not answered the leader. The Consumers list is then
 	// empty, even if consumer groups exist.
 	ConsumersKnown bool `json:"consumers_known"`
@@ -162,8 +164,13 @@ func (p Pipeline) IsStalled() bool {
 
 // FaultOfItsStores returns the error that the pipeline's stores have while it is not streaming.
 func (p Pipeline) FaultOfItsStores() *kafkasync.Fault {
+	state := p.Shown()
+	if state == "starting" && p.IsStalled() { // each retry passes through that state
+		state = "waiting"
+	}
+
 	return new(kafkasync.Fault{
-		What: "pipeline " + p.Name + " is " + p.Shown() + ", so no changes reach the store",
+		What: "pipeline " + p.Name + " is " + state + ", so no changes reach the store",
 	}).WithFix(cmp.Or(new(p.AsFault()).FixSteps(), step.Command("kafkasync check")))
 }
 
@@ -263,6 +270,8 @@ type Consumer struct {
 	// IdleSeconds is how long the group has lagged in some partition without progress; 0 if it is
 	// advancing or caught up in all of them.
 	IdleSeconds float64 `json:"idle_seconds"`
+	// IdleSince is when that began; absent while IdleSeconds is 0.
+	IdleSince time.Time `json:"idle_since,omitzero"`
 	// CatchUpSeconds estimates the time until the lag reaches 0; null if the lag is not shrinking.
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`
 
@@ -271,7 +280,7 @@ type Consumer struct {
 	LagSeconds *float64 `json:"behind_seconds"`
 	LagDenied  bool     `json:"behind_denied,omitempty"` // the nodes may not read a topic in which it lags
 
-	Stalled     *StalledMessage `json:"stalled,omitempty"`      // absent while IdleSeconds is 0
+	Stalled     *StalledMessage `json:"stalled,omitempty"`      // absent while IdleSeconds is 0, or if unknown
 	DeadLetters []DeadLetters   `json:"dead_letters,omitempty"` // absent unless it reports such a topic
 }
 

@@ -41,7 +41,21 @@ func (r *Recorder) RecordCommand(cmd api.Command, result api.Result, began time.
 	}
 
 	e.Text = "An operator ran: " + cmd.CommandLine()
+	e.ForVisitors = "An operator ran a command"
+	if holdsOnlyNames(cmd) {
+		e.ForVisitors = e.Text
+	}
 	r.Record(e)
+}
+
+// holdsOnlyNames reports whether a command line needs no token. Others can have an address, or
+// a value from a row.
+func holdsOnlyNames(cmd api.Command) bool {
+	switch cmd.(type) {
+	case api.ManageStore, api.PauseStore, api.Pause, api.Resume, api.ChangeBackfillState, api.Acknowledge, api.ForgetConsumer:
+		return true
+	}
+	return false
 }
 
 func pipelineOf(cmd api.Command) string {

@@ -51,7 +51,7 @@ func loadsOf(stores []api.Store) (all []fact) {
 			continue
 		}
 
-		var stage, does string
+		var stage, does, why string
 		at := s.LoadedAt
 		if s.Loading != nil {
 			at = s.Loading.Since
@@ -63,12 +63,12 @@ func loadsOf(stores []api.Store) (all []fact) {
 		case s.Loading.Why == "":
 			stage, does = "loading", "began its initial load"
 		case s.Loading.Repair:
-			stage, does = "repairing", "began a repair, because "+s.Loading.Why
+			stage, does, why = "repairing", "began a repair", ", because "+s.Loading.Why
 		default:
-			stage, does = "reindexing", "began a reindex, because "+s.Loading.Why
+			stage, does, why = "reindexing", "began a reindex", ", because "+s.Loading.Why
 		}
 
-		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, AfterStore: " " + does}
+		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, AfterStore: " " + does + why, ForVisitors: " " + does}
 		e.NameStores()
 		all = append(all, newFact("load/"+s.Name+"/"+s.Generation+"/"+stage, e))
 	}
@@ -140,12 +140,15 @@ func gapsOf(status *api.Status) (all []fact) {
 		key := l.pipeline + "/" + l.from + "/" + l.cause
 		tables := human.ListUpTo(slicesx.SortedSet(l.tables), 3)
 
-		text := fmt.Sprintf("Pipeline %s has missed changes to %s: %s", l.pipeline, tables, l.cause)
-		all = append(all, newFact("gap/"+key, api.Event{Time: l.began, Kind: api.EventGap, Pipeline: l.pipeline, Text: text}))
+		missed := fmt.Sprintf("Pipeline %s has missed changes to %s", l.pipeline, tables)
+		e := api.Event{Time: l.began, Kind: api.EventGap, Pipeline: l.pipeline, Text: missed + ": " + l.cause, ForVisitors: missed}
+		all = append(all, newFact("gap/"+key, e))
 
 		if !l.isOpen {
-			text = fmt.Sprintf("Pipeline %s has repaired the gap by sending %s again", l.pipeline, tables)
-			all = append(all, newFact("repair/"+key, api.Event{Time: l.repaired, Kind: api.EventGap, Pipeline: l.pipeline, Text: text}))
+			e.Time = l.repaired
+			e.Text = fmt.Sprintf("Pipeline %s has repaired the gap by sending %s again", l.pipeline, tables)
+			e.ForVisitors = e.Text
+			all = append(all, newFact("repair/"+key, e))
 		}
 	}
 	return all

@@ -9,13 +9,11 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
-	"github.com/kafkasync/kafkasync/internal/control/status/health"
 )
 
 const (
@@ -26,12 +24,6 @@ const (
 	maxOpen        = 2000
 	maxDecodedSize = 16 << 20
 
-	// settleTime is how long a problem has to stay away to have ended. A problem that comes and
-	// goes is therefore one problem, and causes no writes.
-	settleTime = 30 * time.Second
-	// inheritedSettleTime applies until this leader has seen the problem itself. Its timers start
-	// at zero, and it needs over two minutes to notice a consumer that makes no progress.
-	inheritedSettleTime = 3 * time.Minute
 	// mergeWithin is how far apart the events of several stores may be to become one.
 	mergeWithin = 30 * time.Second
 )
@@ -48,104 +40,6 @@ type entry struct {
 	api.Event
 
 	Source string `json:"source,omitempty"` // the key of its fact, if it has one
-}
-
-// openFact is a fact that has begun, and has not ended.
-type openFact struct {
-	Since time.Time  `json:"since"`
-	End   *api.Event `json:"end,omitempty"` // see fact.end
-
-	// Lingers is set for a silent fact that ends as a problem does.
-	Lingers bool `json:"lingers,omitempty"`
-
-	seen        bool // by this leader
-	absentSince time.Time
-}
-
-// begin adds an event for each fact that is new, and reports whether there was one.
-func (j *journal) begin(current []fact, now time.Time) (found bool) {
-	for i := range current {
-		f := &current[i]
-
-		open, known := j.Open[f.key]
-		if !known && len(j.Open) >= maxOpen {
-			continue
-		}
-
-		if !known {
-			open = j.open(f, now)
-			found = true
-		}
-
-		open.Lingers = f.silent && f.event.Kind == api.EventProblem
-		open.seen = true
-		open.absentSince = time.Time{}
-		j.Open[f.key] = open
-	}
-	return found
-}
-
-// open returns the state of a fact that has no key in the journal, and adds its event.
-func (j *journal) open(f *fact, now time.Time) openFact {
-	j.changed = true
-	f.event.Time = cmp.Or(f.event.Time, now)
-	if !f.silent {
-		j.addOrMerge(entry{f.event, f.key})
-	}
-	return openFact{Since: f.event.Time, End: f.end}
-}
-
-// end closes the open facts that are no longer current. An end is dated by ends, or else
-// when the fact was first missing.
-func (j *journal) end(current []fact, ends map[string]time.Time, now time.Time) {
-	present := make(map[string]bool, len(current))
-	for _, f := range current {
-		present[f.key] = true
-	}
-
-	for _, key := range slices.Sorted(maps.Keys(j.Open)) {
-		open := j.Open[key]
-		if present[key] {
-			continue
-		}
-
-		if open.isProblem() && slices.ContainsFunc(health.HiddenBy(key), func(id string) bool { return present[id] }) {
-			open.absentSince = time.Time{}
-			j.Open[key] = open
-			continue
-		}
-
-		open.absentSince = cmp.Or(open.absentSince, now)
-		if now.Sub(open.absentSince) < open.settleTime() {
-			j.Open[key] = open
-			continue
-		}
-
-		delete(j.Open, key)
-		j.changed = true
-		if open.End != nil {
-			open.End.Time = open.absentSince
-			if at := ends[key]; at.After(open.Since) {
-				open.End.Time = at
-			}
-			j.addOrMerge(entry{*open.End, key})
-		}
-	}
-}
-
-func (f *openFact) isProblem() bool {
-	return f.Lingers || f.End != nil && f.End.Kind == api.EventResolved
-}
-
-// settleTime is zero unless the fact is a problem: the others come from the Raft state.
-func (f *openFact) settleTime() time.Duration {
-	switch {
-	case !f.isProblem():
-		return 0
-	case f.seen:
-		return settleTime
-	}
-	return inheritedSettleTime
 }
 
 // addOrMerge adds a fact's event, unless a recent event says the same of another store or
@@ -231,8 +125,11 @@ func (j *journal) nextToEvict() int {
 
 func (e *entry) origin() string { return cmp.Or(e.Source, e.Text) }
 
-// events returns the entries as the API shows them.
+// events returns the entries as the API shows them. It closes the problems that have gone, although
+// they may yet return, so j must be a copy.
 func (j *journal) events() []api.Event {
+	j.closeWhere(func(f *openFact) bool { return !f.Gone.IsZero() })
+
 	all := make([]api.Event, len(j.Entries))
 
 	for i := range j.Entries {

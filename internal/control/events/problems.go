@@ -25,7 +25,7 @@ func problemsOf(status *api.Status, now time.Time) (all []fact) {
 	for _, p := range health.UnmergedProblems(status.WithTexts((*condition.Condition).WithoutRowData)) {
 		for _, id := range p.IDs {
 			f := newProblem(id, &p, new(public[id]))
-			if p.Listed != "" && p.Since.Before(now) { // a timeout is older than its first report
+			if p.Since.Before(now) { // a timeout or an idle consumer is older than its first report
 				f.event.Time = asStored(p.Since)
 			}
 

@@ -99,8 +99,21 @@ func (r *Recorder) Events() []api.Event {
 	return known.events()
 }
 
-// AddProblems sets status.Problems, and the start of each condition. On the leader, it also notes
-// the problems that are new.
+// LastingProblems returns, by ID, the start of each stored problem that has not gone.
+func (r *Recorder) LastingProblems() map[string]time.Time {
+	known, _ := decodeJournal(r.raft.Events()) // the leader logs the error
+
+	lasting := map[string]time.Time{}
+	for key, open := range known.Open {
+		if open.isProblem() && open.Gone.IsZero() {
+			lasting[key] = open.Since
+		}
+	}
+	return lasting
+}
+
+// AddProblems sets status.Problems, status.Unconfirmed, and the start of each condition. On the
+// leader, it also notes the problems that have begun or gone.
 func (r *Recorder) AddProblems(status *api.Status) {
 	now := currentTime()
 	state := r.raft.Status()
@@ -113,12 +126,14 @@ func (r *Recorder) AddProblems(status *api.Status) {
 	if status.Cluster.Leader == "" {
 		// Nothing can be stored. What the last leader did not know of began when it was lost.
 		known, _ = decodeJournal(r.raft.Events())
+		known.closeSettled(now)
 		known.begin(problems, r.noteLeaderless(state))
 	} else {
 		known = r.journalOfTerm(state.Term)
-		if known.begin(problems, now) {
+		if known.followProblems(status, problems, now) {
 			wait.Notify(r.wake)
 		}
+		status.Unconfirmed = known.unconfirmed(problems)
 	}
 
 	since := func(key string) time.Time { return cmp.Or(known.Open[key].Since, now) }
@@ -272,7 +287,6 @@ func (r *Recorder) update(ctx context.Context, state raftstate.Status, pending [
 // compare brings the journal up to date. It returns the journal's encoding if that has changed.
 func (r *Recorder) compare(status *api.Status, state *raftstate.Status, pending []api.Event) (string, error) {
 	now := currentTime()
-	current := slices.Concat(leadershipOf(status, state), activitiesOf(status), problemsOf(status, now))
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -281,14 +295,19 @@ func (r *Recorder) compare(status *api.Status, state *raftstate.Status, pending 
 	if r.base != r.raft.Events() {
 		r.journal = nil
 	}
+
+	// Otherwise AddProblems has noted the problems of this status, and perhaps of a later one.
+	isReread := r.journal == nil
 	known := r.journalOfTerm(state.Term)
-	current = append(current, damageOf(status.Stores, known)...)
+	if isReread {
+		known.followProblems(status, problemsOf(status, now), now)
+	}
 
 	for _, e := range pending {
 		known.addOnce(e)
 	}
-	known.end(current, endsOf(status), now)
-	known.begin(current, now)
+	others := slices.Concat(leadershipOf(status, state), activitiesOf(status), damageOf(status.Stores, known))
+	known.followOthers(others, endsOf(status), now)
 
 	if !known.changed {
 		return "", nil

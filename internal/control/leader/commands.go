@@ -110,6 +110,8 @@ func (s *storeCommand) applyUnlessDryRun(ctx context.Context, text string, edit 
 		text += " No process is running the store: the command takes effect once 'kafkasync stores' runs."
 	case stalled != nil:
 		text += " The store's pipeline is not running: the command completes only once it runs again."
+	case s.Do == "verify" && s.conditions.OfKind(condition.Fails) != nil:
+		text += " The store is waiting: the verification completes only once that problem is fixed."
 	}
 
 	_, err := s.leader.stores.UpdateLocked(ctx, s.Store, edit)
@@ -179,6 +181,8 @@ func (s *storeCommand) retryRejectedDocuments(ctx context.Context) (api.Result, 
 				s.Store, gen.Definition.Table)
 		case len(gen.Rejected) > 0:
 			text = fmt.Sprintf("The rejected documents of store %s will be retried. %s any that are still rejected.", s.Store, whereShown)
+		case gen.IsRetryingAllRows():
+			text = fmt.Sprintf("Store %s is already loading all rows of %s again.", s.Store, gen.Definition.Table)
 		}
 	}
 

@@ -78,6 +78,7 @@ func (l *Leader) handleStatusReport(ctx context.Context, name string, r *record.
 	l.Reporter.RecordLookupTime(name, &answer.Record)
 
 	if answer.InCharge && !answer.Record.IsPaused() {
+		l.Reporter.RecordCounts(name, r)
 		l.Reporter.RecordSteps(name, (&storeCoordinator{l, name, &answer.Record, r, m}).advanceBackfills(ctx))
 	}
 

@@ -91,6 +91,7 @@ func (c *storeCoordinator) resendIfTooManyRejections(ctx context.Context, gen *r
 
 	return c.startFullBackfill(ctx, gen, func(gen *record.Generation, id uint64) {
 		gen.ForgetUnlistedRejections()
+		gen.Retrying = !loading
 		gen.Backfill = id
 		gen.Swept = gen.Sweep // this backfill's sweep replaces any postponed sweep
 		if loading {

@@ -148,6 +148,7 @@ func New(cfg *config.Config, parts Dependencies, log *slog.Logger) (*Node, error
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 
 	n.web, err = web.New(web.Config{
+		NodeID:    cfg.NodeID,
 		Listen:    cfg.HTTP.Listen,
 		Token:     cfg.HTTP.Token,
 		ReadToken: cfg.HTTP.ReadToken,

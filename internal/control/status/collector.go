@@ -70,6 +70,7 @@ type Config struct {
 // Journal remembers what has happened in the cluster. It is implemented by *events.Recorder.
 type Journal interface {
 	AddProblems(status *api.Status)
+	LastingProblems() map[string]time.Time
 	Events() []api.Event
 }
 

@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/lib/slicesx"
 	"github.com/kafkasync/kafkasync/internal/lib/wait"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
@@ -38,6 +39,8 @@ type consumerMonitor struct {
 	onGroups func([]kafka.Group) // may be nil
 	remember func(context.Context, roster.Poll) (roster.Unwatched, error)
 	log      *slog.Logger
+
+	lastingProblems func() map[string]time.Time // see Journal; may be nil
 
 	found atomic.Pointer[[]api.Consumer]  // nil while nothing is known
 	seen  map[string]groupSnapshot        // by group; only run uses it
@@ -204,6 +207,8 @@ func (c *consumerMonitor) readTopics(ctx context.Context) {
 func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	all := make([]api.Consumer, 0, len(groups))
 	seen := make(map[string]groupSnapshot, len(groups))
+	inherited := c.inheritedProblems(groups)
+
 	for i := range groups {
 		g := &groups[i]
 		one := c.describe(g)
@@ -219,14 +224,18 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 					continue
 				}
 
-				state.waiting[at] = cmp.Or(before.waiting[at], now)
+				state.waiting[at] = cmp.Or(before.waiting[at], inherited[idleProblemID(g.Name)], now)
 				if idle := now.Sub(state.waiting[at]).Seconds(); idle > one.IdleSeconds {
 					one.IdleSeconds = idle
+					one.IdleSince = state.waiting[at].UTC().Truncate(time.Millisecond)
 					one.Stalled = c.describeStall(g.Name, at, t.Reports[p])
 				}
 			}
 		}
 
+		if !known { // only the next poll shows in which partition it stands still
+			one.Stalled = nil
+		}
 		if known && one.Lag > 0 {
 			one.CatchUpSeconds = secondsToClearBacklog(before.lag, one.Lag, now.Sub(before.at).Seconds())
 		}
@@ -236,6 +245,25 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 
 	c.seen = seen
 	c.found.Store(&all)
+}
+
+// inheritedProblems returns when the groups that this leader sees for the first time became idle, by
+// problem ID. Such a group stays idle until its offsets move.
+func (c *consumerMonitor) inheritedProblems(groups []kafka.Group) map[string]time.Time {
+	isNew := func(g kafka.Group) bool { return c.seen[g.Name].at.IsZero() }
+	if c.lastingProblems == nil || !slices.ContainsFunc(groups, isNew) {
+		return nil
+	}
+
+	lasting := c.lastingProblems()
+	for name := range c.seen {
+		delete(lasting, idleProblemID(name))
+	}
+	return lasting
+}
+
+func idleProblemID(group string) string {
+	return api.ProblemID(api.PartConsumer, group, string(condition.Idle))
 }
 
 // describe returns the part of a group's status that needs no earlier poll of its offsets.
@@ -298,7 +326,7 @@ func (c *consumerMonitor) status() []api.Consumer {
 // newConsumerMonitor returns a monitor for the consumer groups of the captured tables' topics. It
 // leaves out kafkasync's own groups for delay messages, which always lag by their delay.
 func newConsumerMonitor(r *Collector) *consumerMonitor {
-	return &consumerMonitor{
+	monitor := &consumerMonitor{
 		leads:    r.IsLeader,
 		release:  r.releaseGroups,
 		onGroups: r.OnGroups,
@@ -324,6 +352,11 @@ func newConsumerMonitor(r *Collector) *consumerMonitor {
 		vacant: func() map[string]bool { return r.vacantTopics(r.Peers.Status()) },
 		ask:    r.findGroups,
 	}
+
+	if r.Journal != nil {
+		monitor.lastingProblems = r.Journal.LastingProblems
+	}
+	return monitor
 }
 
 // releaseGroups ends a term as the leader.

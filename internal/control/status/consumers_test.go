@@ -85,3 +85,23 @@ func TestConsumers_SayThatListingIsIncomplete(t *testing.T) {
 		t.Errorf("got %+v and the groups %+v, want neither", got, passedOn)
 	}
 }
+
+func TestConsumers_StayIdleAfterLeaderChangeUntilTheyMove(t *testing.T) {
+	now := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
+	stopped := now.Add(-time.Hour)
+	c := &consumerMonitor{lastingProblems: func() map[string]time.Time {
+		return map[string]time.Time{"consumer/indexer/idle": stopped}
+	}}
+
+	for i, tt := range []struct {
+		done int64
+		want time.Time
+	}{{5, stopped}, {5, stopped}, {6, time.Time{}}} {
+		topic := kafka.GroupTopic{Topic: "a", Behind: 9 - tt.done, Next: map[int32]int64{0: tt.done}, Ends: map[int32]int64{0: 9}}
+		c.update([]kafka.Group{{Name: "indexer", Topics: []kafka.GroupTopic{topic}}}, now.Add(time.Duration(i)*time.Minute))
+
+		if got := c.status()[0].IdleSince; !got.Equal(tt.want) {
+			t.Errorf("poll %d: got it idle since %s, want %s", i, got, tt.want)
+		}
+	}
+}

@@ -23,10 +23,13 @@ type allowList struct {
 	constants []string
 	// The sentences of these kinds consist only of names, counts and times.
 	events []api.EventKind
+
+	hasToken bool // the node has one with which a visitor could see more
 }
 
-func newAllowList() *allowList {
+func newAllowList(hasToken bool) *allowList {
 	l := &allowList{
+		hasToken:  hasToken,
 		fields:    map[reflect.Type][]string{},
 		constants: []string{source.CauseInitialSnapshot, record.PassForLostMessages.Reason()},
 		events:    []api.EventKind{api.EventLeader, api.EventNode, api.EventBackfill, api.EventReload},
@@ -52,9 +55,10 @@ func (l *allowList) allowCluster() {
 	l.allow(api.Node{}, "ID Role Lag Reachable")
 	l.allow(api.Condition{}, "Part Names Title Example Affects Tables Stores")
 	l.allow(api.Problem{}, "ID Since")
+	l.allow(api.UnconfirmedProblem{}, "ID Since ForVisitors")
 	l.allow(api.Event{}, "Time Kind Pipeline Store OtherStores")
 
-	l.allow(api.Consumer{}, "Group Running Lag LagSeconds LagDenied IdleSeconds CatchUpSeconds")
+	l.allow(api.Consumer{}, "Group Running Lag LagSeconds LagDenied IdleSeconds IdleSince CatchUpSeconds")
 	l.allow(api.StalledMessage{}, "Topic Partition Offset Failing")
 	l.allow(api.DeadLetters{}, "Topic Open More Since NodesDenied ConsumerDenied DeleteDenied")
 	l.allow(api.ConsumerTopic{}, "Topic Lag IgnoresSweeps")

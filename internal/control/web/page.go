@@ -89,7 +89,7 @@ func (h *handlers) newPageLayout(r *http.Request, name string, s *api.Status) pa
 		Authorized:  h.hasReadAccess(r),
 		TakesOrders: h.cfg.Token != "",
 		Cluster:     s.Cluster,
-		NodeLinks:   h.linksToNodes(s.Cluster.Nodes),
+		NodeLinks:   h.linksToOtherNodes(s.Cluster.Nodes, pathOfPage(name, r.URL.Query())),
 		Verdict:     health.Evaluate(s, now),
 		CSS:         template.CSS(pageCSS),
 		JS:          template.JS(pageJS),
@@ -103,10 +103,10 @@ func (h *handlers) newPageLayout(r *http.Request, name string, s *api.Status) pa
 	return f
 }
 
-// nodeLink leads to the overview of a node. URL is "" if the address is unknown or hidden.
+// nodeLink leads to the same page on another node. URL is "" if the address is unknown or hidden.
 type nodeLink struct{ ID, URL string }
 
-func (h *handlers) linksToNodes(nodes []api.Node) (links []nodeLink) {
+func (h *handlers) linksToOtherNodes(nodes []api.Node, path string) (links []nodeLink) {
 	if len(nodes) < 2 {
 		return nil
 	}
@@ -117,9 +117,13 @@ func (h *handlers) linksToNodes(nodes []api.Node) (links []nodeLink) {
 	}
 
 	for i := range nodes {
+		if nodes[i].ID == h.cfg.NodeID || !nodes[i].Reachable {
+			continue
+		}
+
 		link := nodeLink{ID: nodes[i].ID}
 		if address := nodes[i].Address; address != "" && address != api.Hidden {
-			link.URL = scheme + "://" + address + "/"
+			link.URL = scheme + "://" + address + "/" + path
 		}
 		links = append(links, link)
 	}

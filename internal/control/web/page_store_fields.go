@@ -49,7 +49,7 @@ func (l *pageLayout) progressFields(r *storeRow) fieldGroup {
 	} else {
 		g.add("Staleness", human.Seconds(r.StaleSeconds), "healthy up to "+human.Seconds(r.StaleBoundSeconds))
 	}
-	g.add("Oldest change waits for", r.StaleStage.Text(), "")
+	g.add("Oldest change waits for", r.WaitsFor(), "")
 	g.add("Bottleneck", health.DescribeBottleneck(r.Store), "")
 	g.add("Documents", r.DocumentsText(), "")
 
@@ -99,6 +99,8 @@ func (l *pageLayout) checkFields(s *api.Store) fieldGroup {
 	}
 
 	switch v := s.Verification; {
+	case v.IsRunning() && health.IsHeldUp(s):
+		g.add("Verification", "waiting", "it continues once the store does")
 	case v.IsRunning():
 		g.add("Verification", "running", human.Pluralize(int(v.Checked), "document")+" so far")
 	case v != nil && v.Superseded:
@@ -150,6 +152,9 @@ func setupFields(s *api.Store) fieldGroup {
 
 	g.add("Target", s.TargetText(), "")
 	g.add("Table", s.Table, "")
+	if s.Tenants != nil {
+		g.add("Tenants", human.WithCommas(s.Tenants.Count), "")
+	}
 	g.add("Pipeline", s.Pipeline, "")
 	g.add("Processes", strconv.Itoa(s.Processes), "")
 	g.add("Fill", s.Generation, "the load that built the live documents")

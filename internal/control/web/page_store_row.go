@@ -88,6 +88,9 @@ func (r *storeRow) describeState() {
 	case r.Damage != nil:
 		r.Label = "damaged"
 		r.Tone = toneBad
+	case r.Tenants != nil && len(r.Tenants.Failing) > 0:
+		r.Tone = toneWarn
+		r.Note = api.DescribeFailingTenants(len(r.Tenants.Failing), r.Tenants.Count)
 	case len(r.Problems) > 0:
 		r.Tone = toneWarn
 		r.Note = human.Pluralize(len(r.Problems), "problem")
@@ -108,8 +111,13 @@ func describeFill(load *api.StoreLoadProgress) string {
 
 func (r *storeRow) describeStaleness() {
 	r.Staleness = human.Seconds(r.StaleSeconds)
-	if stage := r.StaleStage.Text(); stage != "" {
+	if stage := r.WaitsFor(); stage != "" {
 		r.StaleNote = "waits for " + stage
+	}
+
+	if r.WaitsForTenants(r.Conditions) { // no bound applies to them
+		r.StaleTone = toneWarn
+		return
 	}
 
 	switch r.Freshness() {

@@ -189,8 +189,10 @@ func tableRows(s *api.Status) []tableRow {
 		}
 	}
 
+	failing := failingTenantTables(s.Stores)
 	all := make([]tableRow, 0, len(rows))
 	for _, r := range rows {
+		failing.addProblemsTo(r)
 		all = append(all, *r)
 	}
 	slices.SortFunc(all, func(a, b tableRow) int {

@@ -99,6 +99,7 @@ func (l *allowList) copyStruct(to, from reflect.Value) {
 	case *kafkasync.Fault:
 		hidden := &kafkasync.Fault{What: api.Hidden, Fix: condition.FixNeedsToken}
 		*public = *cmp.Or(condition.FaultForVisitor(new(from.Interface().(kafkasync.Fault))), hidden)
+		public.Fix = l.adaptFix(public.Fix)
 	case *api.LastError:
 		if public.Fault != nil && public.Fault.Kind != "" {
 			public.Error = public.Fault.Error()
@@ -108,6 +109,8 @@ func (l *allowList) copyStruct(to, from reflect.Value) {
 		for i := range public.Problems {
 			public.Problems[i].Text = cmp.Or(problems[public.Problems[i].ID].What, api.Hidden)
 		}
+	case *api.UnconfirmedProblem:
+		public.Text = cmp.Or(public.ForVisitors, api.Hidden)
 	case *api.Store:
 		public.Query = ""
 		if public.Conditions != nil { // the error and the warnings repeat them
@@ -115,6 +118,7 @@ func (l *allowList) copyStruct(to, from reflect.Value) {
 		}
 	case *condition.Condition:
 		public.Text = new(from.Interface().(condition.Condition)).ForVisitor()
+		public.Fix = l.adaptFix(public.Fix)
 	case *api.Event:
 		event := from.Interface().(api.Event)
 		public.Text = l.eventText(event)
@@ -124,6 +128,14 @@ func (l *allowList) copyStruct(to, from reflect.Value) {
 			public.NameStores()
 		}
 	}
+}
+
+// adaptFix tells the visitors of a node without any token how to get one.
+func (l *allowList) adaptFix(fix string) string {
+	if fix == condition.FixNeedsToken && !l.hasToken {
+		return condition.FixNeedsNewToken
+	}
+	return fix
 }
 
 func (l *allowList) eventText(e api.Event) string {

@@ -30,7 +30,7 @@ import (
 
 // publicTexts are the text fields that need no token. Each is a name, a state or a position.
 const publicTexts = `
-	Cluster.ID Cluster.Leader Node.ID Node.Role Problem.ID
+	Cluster.ID Cluster.Leader Node.ID Node.Role Problem.ID UnconfirmedProblem.ID UnconfirmedProblem.ForVisitors
 	Event.Kind Event.Pipeline Event.Store Event.OtherStores Event.ForVisitors
 	Consumer.Group ConsumerTopic.Topic ExpiredConsumer.Group ExpiredConsumer.Cause ExpiredConsumer.Topics
 	StalledMessage.Topic DeadLetters.Topic
@@ -285,7 +285,8 @@ func TestRequestWithoutToken_GetsSentencesOfListedConditionsOnly(t *testing.T) {
 	}
 
 	slices.Sort(withSentences)
-	const want = "[configs-differ damage differs drift held-deletes invalid-config lag no-process paused rejected removed throttled]"
+	const want = "[configs-differ damage differs drift failing-tenants held-deletes invalid-config lag no-process paused rejected removed " +
+		"throttled uncaptured-tenants]"
 	if got := fmt.Sprint(slices.Compact(withSentences)); got != want {
 		t.Errorf("got the sentences of %s, want those of %s", got, want)
 	}

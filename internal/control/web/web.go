@@ -31,8 +31,9 @@ import (
 // drainTimeout is how long a shutdown waits for requests in flight.
 const drainTimeout = 5 * time.Second
 
-// Config holds the http section of the config file.
+// Config holds the http section of the config file, and the node's ID.
 type Config struct {
+	NodeID    string // of this node
 	Listen    string // host:port; port 0 takes a free one
 	Token     string `json:"-"` // for commands; "": all commands are refused
 	ReadToken string `json:"-"` // for reading; "": reading is open
@@ -84,7 +85,7 @@ func New(cfg Config, report Reporter, operator Operator, metrics prometheus.Gath
 	if err != nil {
 		return nil, err
 	}
-	h := &handlers{cfg: cfg, report: report, operator: operator, page: page, public: newAllowList(), log: log}
+	h := &handlers{cfg: cfg, report: report, operator: operator, page: page, public: newAllowList(cfg.Token != ""), log: log}
 	return &Server{cfg: cfg, handlers: h, handler: h.routes(metrics), log: log}, nil
 }
 

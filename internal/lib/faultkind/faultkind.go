@@ -32,6 +32,7 @@ const (
 	KafkaMoved          kafkasync.FaultKind = "kafka-moved"
 	DatabaseUnreachable kafkasync.FaultKind = "database-unreachable"
 	DatabaseLogin       kafkasync.FaultKind = "database-login"
+	TargetUnreachable   kafkasync.FaultKind = "target-unreachable"
 	Pooler              kafkasync.FaultKind = "pooler"
 )
 
@@ -89,5 +90,6 @@ const (
 // The faults of a store.
 const (
 	View          kafkasync.FaultKind = "view"           // a store's table is a view
+	InvalidQuery  kafkasync.FaultKind = "invalid-query"  // the database refuses a store's query
 	AwaitsReindex kafkasync.FaultKind = "awaits-reindex" // the running reindex will end it
 )

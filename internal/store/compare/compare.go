@@ -41,8 +41,11 @@ type Config struct {
 
 	OnRetry   func() // clears the error of the previous attempt at a pass
 	OnMissing func() // is called if a background pass misses documents in the target
-	Wake      func() // runs the generation's tasks without waiting for the next report
-	Logger    *slog.Logger
+	// OnRestored is called before the end of a pass that has restored missing documents. It may be nil.
+	OnRestored func(ctx context.Context)
+
+	Wake   func() // runs the generation's tasks without waiting for the next report
+	Logger *slog.Logger
 }
 
 // Leader is the connection to the cluster's leader.

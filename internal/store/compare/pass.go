@@ -147,6 +147,10 @@ func (p *pass) run(ctx context.Context) error {
 		return err
 	}
 
+	if p.stored.OnlyMissing && p.progress.Written > 0 && p.cfg.OnRestored != nil {
+		p.cfg.OnRestored(ctx)
+	}
+
 	p.logEnd(ctx)
 	return p.saveProgress(ctx, true)
 }

@@ -59,6 +59,11 @@ func (c *Condition) ID() string {
 	return string(c.Kind) + "-" + url.PathEscape(c.Subject)
 }
 
+// IsOfTenants reports whether the condition is that some tenants are not updated.
+func (c *Condition) IsOfTenants() bool {
+	return c.Kind == FailingTenants || c.Kind == UncapturedTenants
+}
+
 // Set holds the conditions of a store.
 type Set []Condition
 

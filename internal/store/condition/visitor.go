@@ -13,15 +13,23 @@ import (
 // the headline and the fix of a kind that fills them only with names, counts and times, or else
 // constant ones. A visitor gets no details.
 
-// FixNeedsToken replaces a fix that a visitor may not see. It also has to help on a node without
-// any token.
-const FixNeedsToken = "to see the cause and its fix, use http.token; if the config file has none, add it and restart the node\n" +
-	"or run 'kafkasync check', and read the node's log"
+const orReadLog = "\nor run 'kafkasync check', and read the node's log"
+
+// FixNeedsToken replaces a fix that a visitor may not see. A node without any token says
+// FixNeedsNewToken instead.
+const (
+	FixNeedsToken    = "to see the cause and its fix, use http.token" + orReadLog
+	FixNeedsNewToken = "to see the cause and its fix, add http.token to the config file, and restart the node" + orReadLog
+)
 
 // ForVisitor returns the text that a visitor may see.
 func (c *Condition) ForVisitor() Text {
 	if hasPublicSentences(c.Kind) && !c.Opaque {
 		return c.withoutDetails()
+	}
+
+	if c.IsOfTenants() && !c.Opaque { // their fixes come from each tenant's error
+		return Text{What: c.What, Risk: c.Risk, Fix: FixNeedsToken, Redacted: true}
 	}
 
 	headline, hasOwn := headlineOfKind(c.Kind)
@@ -140,6 +148,7 @@ func sentencesOfFault(kind kafkasync.FaultKind) (what, fix string) {
 		faultkind.KafkaMoved:          {"kafka.brokers has led to another Kafka cluster"},
 		faultkind.DatabaseUnreachable: {"the database cannot be reached"},
 		faultkind.DatabaseLogin:       {"the database rejects the login"},
+		faultkind.TargetUnreachable:   {"its target does not respond", "start the target; if it is running, check its load, and the store's url in the config file"},
 		faultkind.Pooler:              {"a connection pooler is in front of the database"},
 
 		faultkind.NeedsRecovery: {"some changes cannot be read from the WAL or binlog"},
@@ -148,6 +157,7 @@ func sentencesOfFault(kind kafkasync.FaultKind) (what, fix string) {
 		faultkind.TopicTaken:    {"a topic has another writer's records"},
 		faultkind.UnlimitedWAL:  {"Postgres retains much WAL, without a limit", "set max_slot_wal_keep_size"},
 		faultkind.View:          {"the store's table is a view"},
+		faultkind.InvalidQuery:  {"the query fails"},
 		faultkind.AwaitsReindex: {"the running reindex has to finish first"},
 
 		faultkind.NoKey:             {"a table has no primary key"},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/engine"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
@@ -39,6 +40,7 @@ func transportFault(address *url.URL, err error) error {
 	if errors.Is(err, engine.ErrTimeout) {
 		fault := &kafkasync.Fault{
 			Class: kafkasync.Wait,
+			Kind:  faultkind.TargetUnreachable,
 			What:  silent,
 			Err:   &condition.TimeoutError{Since: time.Now().Add(-engine.RequestTimeout), Err: err},
 			Fix:   timeoutFix,
@@ -58,6 +60,8 @@ func transportFault(address *url.URL, err error) error {
 		fault.What = "the certificate of the search engine at " + host + " is not trusted"
 	} else if strings.Contains(err.Error(), "tls: ") {
 		fault.What = "the TLS handshake with the search engine at " + host + " has failed"
+	} else {
+		fault.Kind = faultkind.TargetUnreachable
 	}
 
 	fault.Fix = cmp.Or(tlsclient.Advice(err, address.Scheme == "https", "https"), fault.Fix)

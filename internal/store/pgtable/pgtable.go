@@ -28,10 +28,12 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/internal/store/target"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/postgres/server"
 )
 
@@ -192,11 +194,12 @@ func (t *tableTarget) withConnTimeout(ctx context.Context, limit time.Duration, 
 }
 
 // errNoResponse has the words of a connection's timeout, so that a hung server is one problem.
-var errNoResponse = errors.New("the server does not respond")
+var errNoResponse = errors.New(faults.NoResponse)
 
 func noResponseFault(sent time.Time, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
+		Kind:  faultkind.TargetUnreachable,
 		What:  errNoResponse.Error(),
 		Fix:   "check the load on the target's server, its synchronous standbys, and the network; the store retries by itself",
 		Err:   &condition.TimeoutError{Since: sent, Err: err},

@@ -153,6 +153,8 @@ type Generation struct {
 	MoreRejected bool        `json:"more_refused,omitempty"`
 	Unlisted     int64       `json:"unlisted,omitempty"`
 	Retried      time.Time   `json:"retried,omitzero"` // time of the last retry; zero if one is due
+	// Retrying is set while a backfill resends all rows of a live generation for their sake.
+	Retrying bool `json:"retrying,omitempty"`
 
 	// Fields are the sorted field names of the documents. They are nil until a store process has
 	// reported them, and always nil if Definition.InPlace is set.
@@ -343,6 +345,7 @@ func (r *Record) ApplyStoreEvent(e *Event, now time.Time) {
 		gen.Marked = now
 	}
 
+	gen.Retrying = gen.Retrying && e.Sweep <= gen.Sweep // a sweep follows the last row
 	gen.Sweep = max(gen.Sweep, e.Sweep)
 	gen.Swept = max(gen.Swept, e.Swept)
 	gen.Resending = gen.Resending && (e.Swept == 0 || gen.Stage != Sent)

@@ -50,6 +50,17 @@ func (gen *Generation) HasManyRejections(documents int64) bool {
 // ForgetUnlistedRejections is for the start of work that loads all documents again.
 func (gen *Generation) ForgetUnlistedRejections() { gen.MoreRejected, gen.Unlisted = false, 0 }
 
+// IsRetryingAllRows reports whether the work that loads all documents again, because too many were
+// rejected to be listed, is due or running. Those documents are stale until it has reached them.
+func (gen *Generation) IsRetryingAllRows() bool {
+	p := &gen.Passes
+	isDue := gen.MoreRejected && len(gen.Rejected) == 0
+
+	return isDue || gen.Retrying ||
+		p.Requested != nil && p.Requested.Kind == PassForRejections ||
+		p.Current != nil && p.Current.Kind == PassForRejections
+}
+
 func (gen *Generation) updateRejectedDocuments(e *Event, now time.Time) {
 	gen.Rejected = slices.DeleteFunc(gen.Rejected, func(r Rejection) bool { return slices.Contains(e.Accepted, r.ID) })
 

@@ -34,6 +34,7 @@ import (
 	"github.com/redis/go-redis/v9/logging"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/internal/lib/renewed"
 	"github.com/kafkasync/kafkasync/internal/lib/tlsclient"
@@ -207,6 +208,7 @@ func (k *keyspace) wrapWithRemedy(doing string, err error) error {
 	case isNetworkError(err): // no OutageError, because a large request can time out
 		return fmt.Errorf("%s: %w", doing, &kafkasync.Fault{
 			Class:       kafkasync.Wait,
+			Kind:        faultkind.TargetUnreachable,
 			What:        "Redis at " + k.client.Options().Addr + " does not respond",
 			Err:         err,
 			Unreachable: true,

@@ -20,6 +20,7 @@ import (
 	"unicode"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
 	"github.com/kafkasync/kafkasync/internal/lib/lockout"
 	"github.com/kafkasync/kafkasync/internal/lib/proxy"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
@@ -155,6 +156,9 @@ func (r *receiver) post(ctx context.Context, body []byte, limit time.Duration) (
 			Unreachable: !errors.As(err, new(*tls.CertificateVerificationError)),
 			Fix: cmp.Or(tlsclient.Advice(err, request.URL.Scheme == "https", "https"),
 				"start the receiver, or correct the store's url in the config file"),
+		}
+		if fault.Unreachable {
+			fault.Kind = faultkind.TargetUnreachable
 		}
 		if os.IsTimeout(err) { // one cause, whether it hits the connection or the response
 			fault.What = "the receiver at " + r.host + " does not respond"

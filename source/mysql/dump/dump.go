@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/lib/redial"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/binlog"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/server"
@@ -334,12 +335,7 @@ func (b *binlogConn) timeoutFault() error {
 		return nil
 	}
 
-	return &kafkasync.Fault{
-		Class:       kafkasync.Wait,
-		What:        "the server has sent nothing for " + silent.Round(time.Second).String(),
-		Unreachable: true,
-		Fix:         "check the network between this machine and the server; in a kafkasync cluster, a node that can reach the server takes over",
-	}
+	return faults.NoResponseFault(kafkasync.Wait, "source.mysql.url", fmt.Errorf("it has sent nothing for %s", silent.Round(time.Second)))
 }
 
 // RecordServerResponse is called when the server has responded to the monitor's session. The

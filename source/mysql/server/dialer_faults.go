@@ -164,11 +164,7 @@ func (d *Dialer) networkFault(err error) *kafkasync.Fault {
 		return fault
 	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, context.DeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
 		// go-mysql keeps only the text of a read error, so a read timeout must be matched by text.
-		return &kafkasync.Fault{
-			What:        "the server does not respond",
-			Fix:         "correct host and port in " + url + ", or allow the connection through the firewall",
-			Unreachable: true,
-		}
+		return faults.NoResponseFault(kafkasync.Retry, url, nil)
 	}
 
 	return nil

@@ -203,11 +203,7 @@ func networkFault(err error) *kafkasync.Fault {
 	}
 
 	if _, ok := errors.AsType[*pgconn.ConnectError](err); ok && pgconn.Timeout(err) {
-		return &kafkasync.Fault{
-			What:        "the server does not respond",
-			Fix:         "correct host and port in source.postgres.url, or allow the connection through the firewall",
-			Unreachable: true,
-		}
+		return faults.NoResponseFault(kafkasync.Retry, "source.postgres.url", nil)
 	}
 
 	// With sslmode=prefer, pgx retries without TLS, and the error of that attempt is the cause.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // Ping opens a new connection and pings the server.
@@ -83,5 +84,5 @@ func (d *Dialer) CheckReachable(ctx context.Context) error {
 	if Responded(err) || errors.As(err, new(*kafkasync.Fault)) {
 		return err
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: OneLine(err)}
+	return faults.NoResponseFault(kafkasync.Wait, "source.postgres.url", OneLine(err))
 }

@@ -155,6 +155,9 @@ func (rep *Reporter) gather(name string, known *record.Record, decodeErr error) 
 	}
 	addGenerationProgressToStatus(one, known, live)
 	addDamageStatus(one, known, live)
+	if known.IsPaused() && one.Documents < 0 {
+		one.Documents = rep.tallies.Of(name).lastCount(one.Generation)
+	}
 
 	if len(live) == 0 && !f.HeardFromAll { // a missing report is unknown, and not healthy
 		one.State = api.StoreStarting

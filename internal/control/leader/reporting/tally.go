@@ -17,6 +17,8 @@ type tally struct {
 	written  uint64        // documents
 	embedded record.EmbedCounts
 	cost     costHistory
+
+	counted map[string]record.Progress // by generation: see RecordCounts
 }
 
 func (t *tally) snapshot() (steps condition.Set, embedded record.EmbedCounts) {
@@ -48,6 +50,27 @@ func (rep *Reporter) RecordWork(name string, before, latest *record.Report) {
 	}
 	t.embedded.AddDifference(before.Embedded, latest.Embedded)
 	t.cost.add(latest.Cost.Since(before.Cost), time.Now())
+}
+
+// RecordCounts keeps the last report of the process in charge from before a pause, during which no
+// process counts the documents.
+func (rep *Reporter) RecordCounts(name string, r *record.Report) {
+	t := rep.tallies.Of(name)
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	t.counted = r.Generations
+}
+
+// lastCount returns how many documents a generation had when it last ran; -1 if that is unknown.
+func (t *tally) lastCount(generation string) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+
+	if p, has := t.counted[generation]; has {
+		return p.Documents
+	}
+	return -1
 }
 
 // RecordCost adds the cost of work that the leader has done for a store.

@@ -25,22 +25,38 @@ func idleConsumers(s *api.Status) (found []api.Condition) {
 	for i := range s.Consumers {
 		if c := &s.Consumers[i]; c.Lag > 0 && c.IdleSeconds >= MaxIdle {
 			title, text := describeIdleness(c)
-			found = append(found, newCondition(api.PartConsumer, c.Group, condition.Idle, title, text))
+			idle := newCondition(api.PartConsumer, c.Group, condition.Idle, title, text)
+			idle.Since = c.IdleSince
+			found = append(found, idle)
 		}
 	}
 	return found
 }
 
+// describeLag gives both of a consumer's lags. Only the one in messages counts delay messages, and
+// the rebuilds of other groups.
+func describeLag(c *api.Consumer) string {
+	messages := human.Pluralize(int(c.Lag), "message")
+
+	switch {
+	case c.LagSeconds == nil:
+		return messages + " behind"
+	case *c.LagSeconds == 0:
+		return messages + " behind (only delay messages, or rebuilds of other consumers)"
+	}
+	return human.Seconds(*c.LagSeconds) + " behind (" + messages + ")"
+}
+
 func describeIdleness(c *api.Consumer) (title string, text condition.Text) {
-	behind := human.Pluralize(int(c.Lag), "message")
+	behind := describeLag(c)
 	if !c.Running {
 		text.SetFix("start the consumer\nif the consumer is no longer needed, delete its consumer group, and run: " +
 			step.Command(api.ForgetConsumer{Group: c.Group}.CommandLine()))
-		return fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, behind), text
+		return fmt.Sprintf("Consumer %s is not running, and is %s", c.Group, behind), text
 	}
 
 	idle := human.Seconds(c.IdleSeconds)
-	title = fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind", c.Group, idle, behind)
+	title = fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s", c.Group, idle, behind)
 	text.SetFix("check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\n" +
 		"to see the partitions: " + step.Command(quote.Kafkasync("consumer lag", c.Group).String()))
 

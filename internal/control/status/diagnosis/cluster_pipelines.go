@@ -14,7 +14,12 @@ import (
 // pipelineErrors returns the errors of the pipelines, grouped because pipelines often share an
 // error, such as an unreachable Kafka or a cluster without a leader.
 func pipelineErrors(s *api.Status) (found []api.Condition) {
-	sameError := func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.State, p.Error}, p.Error != "" }
+	// A pipeline that retries alternates between waiting and starting, which is one condition.
+	type key struct {
+		stopped bool
+		err     string
+	}
+	sameError := func(p *api.Pipeline) (key, bool) { return key{p.State == "stopped", p.Error}, p.Error != "" }
 
 	for _, group := range slicesx.GroupBy(s.Pipelines, sameError) {
 		names := slicesx.Map(group, func(p *api.Pipeline) string { return p.Name })
@@ -29,8 +34,6 @@ func pipelineErrors(s *api.Status) (found []api.Condition) {
 			title = PipelinesSentence(names, "has been", "have been")
 		case first.State == "stopped":
 			title = PipelinesSentence(names, "has stopped", "have stopped")
-		case first.State == "starting":
-			title = PipelinesSentence(names, "has not started yet", "have not started yet")
 		default:
 			title = PipelinesSentence(names, "is waiting", "are waiting")
 		}

@@ -3,8 +3,6 @@ package diagnosis
 import (
 	"cmp"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
@@ -76,8 +74,8 @@ func rejected(f *Facts) (all condition.Set) {
 }
 
 func rejectedIn(s *api.Store, gen *record.Generation, reindex bool) condition.Set {
-	if len(gen.Rejected) == 0 && !gen.MoreRejected {
-		return nil
+	if len(gen.Rejected) == 0 {
+		return retrying(s, gen)
 	}
 
 	count := human.Pluralize(len(gen.Rejected), "document")
@@ -95,67 +93,25 @@ func rejectedIn(s *api.Store, gen *record.Generation, reindex bool) condition.Se
 		text.What += " in its reindex"
 		text.Risk = "the new index lacks these documents"
 	}
-	if len(gen.Rejected) > 0 {
-		text.RowData = "for example, document " + gen.Rejected[0].ID + ": " + gen.Rejected[0].Why
-	}
+	text.RowData = "for example, document " + gen.Rejected[0].ID + ": " + gen.Rejected[0].Why
 
 	return found(condition.Rejected, condition.Stale, gen.Name, text)
 }
 
-func failingTenants(f *Facts) (all condition.Set) {
-	for _, gen := range f.Record.ActiveGenerations() {
-		if len(gen.Tenants.Failing) == 0 {
-			continue
-		}
-
-		cause := condition.Text{What: "the cause is not known yet"}
-		if explained := slices.Sorted(maps.Keys(gen.Tenants.Faults)); len(explained) > 0 {
-			cause = condition.TextOf(gen.Tenants.Faults[explained[0]])
-		}
-
-		// The fault's own advice is to correct a query that the config file no longer has.
-		what := "the query fails for"
-		if next := f.Record.Next; next != nil && next.Definition.Query != gen.Definition.Query {
-			what = "the previous query fails for"
-			cause.Reason = faultkind.AwaitsReindex
-			cause.SetFix(record.FixReindexing)
-		}
-
-		all = append(all, f.ofTenants(condition.FailingTenants, gen, gen.Tenants.Failing, what, &cause))
+// retrying continues the condition of rejected documents, whose list is empty while all rows are
+// loaded again. It only warns, so that 'store wait' waits for that work instead of failing.
+func retrying(s *api.Store, gen *record.Generation) condition.Set {
+	if !gen.IsRetryingAllRows() {
+		return nil
 	}
-	return all
-}
 
-func uncapturedTenants(f *Facts) (all condition.Set) {
-	for _, gen := range f.Record.ActiveGenerations() {
-		reasons := f.Uncaptured[gen.Name]
-		if names := slices.Sorted(maps.Keys(reasons)); len(names) > 0 {
-			cause := condition.Describe(reasons[names[0]])
-			all = append(all, f.ofTenants(condition.UncapturedTenants, gen, names, "the pipeline cannot capture the tables of", &cause))
-		}
-	}
-	return all
-}
-
-// ofTenants returns a condition that leaves some tenants of a generation stale. It says nothing
-// about the others, which another condition may concern.
-func (f *Facts) ofTenants(
-	kind condition.Kind, gen *record.Generation, tenants []string, what string, cause *condition.Text,
-) condition.Condition {
 	text := condition.Text{
-		What: what + " " + human.DescribeTenants(tenants),
-		Risk: "their documents are not updated, so applications read stale data",
+		What: fmt.Sprintf("it has rejected more than %d documents, and is loading all rows again", record.MaxListedRejections),
+		Risk: "these documents are missing or stale until their rows are loaded",
+		Fix:  "wait: the store lists the documents that it rejects again",
 	}
-	if f.isReindex(gen) {
-		text.What = "in the reindex, " + text.What
-		text.Risk = "the new index lacks their documents"
+	if gen.Retrying {
+		text.SetFix(text.FixSteps() + "\nif the backfill was canceled: " + step.Command("kafkasync store rebuild "+s.Name))
 	}
-
-	return condition.Condition{
-		Kind:       kind,
-		Effect:     condition.Stale,
-		Generation: gen.Name,
-		Tenants:    tenants,
-		Text:       text.Because(cause),
-	}
+	return found(condition.Rejected, condition.Warns, gen.Name, text)
 }

@@ -15,6 +15,15 @@ const PipelineLagFix = "if the lag persists, run 'kafkasync check', which tests 
 
 // lag reports a store that is beyond its bound, unless one of the other conditions has the cause.
 func lag(s *api.Store, others condition.Set) condition.Set {
+	// The age of those tenants' changes hides that of the others, whose backlog still tells.
+	if s.WaitsForTenants(others) {
+		ofOthers := *s
+		ofOthers.StaleStage = api.StageBacklog
+		ofOthers.StaleSeconds = s.LagSeconds
+		ofOthers.StaleBoundSeconds = api.UsualStaleBoundSeconds
+		s = &ofOthers
+	}
+
 	throttled := s.StaleStage == api.StageThrottle && others.OfKind(condition.Throttled) != nil
 	withheld := s.StaleStage == api.StagePass && others.OfKind(condition.HeldDeletes) != nil
 	if s.Freshness() != api.BeyondBound || throttled || withheld {

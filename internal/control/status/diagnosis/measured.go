@@ -23,7 +23,7 @@ func measured(s *api.Store, others condition.Set, now time.Time) condition.Set {
 	if others.Stopper() != nil && !s.Updates.Continue() {
 		return all
 	}
-	return append(lag(s, all), all...)
+	return append(lag(s, slices.Concat(others, all)), all...)
 }
 
 func damage(s *api.Store) condition.Set {

@@ -14,6 +14,8 @@ import (
 // describeStaleness describes a store that is behind, but within its bound.
 func describeStaleness(s *api.Store) []ProgressLine {
 	switch {
+	case s.WaitsForTenants(s.Conditions): // nothing speeds that up, and the store has no lag condition
+		return []ProgressLine{{Text: s.StalenessClause(), Share: -1}}
 	case s.IsFarBehind():
 		return []ProgressLine{{Text: describeCatchUp(s), Share: -1}}
 	case s.Freshness() == api.WithinBound:

@@ -33,6 +33,8 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 	}
 
 	switch v := s.Verification; {
+	case v.IsRunning() && IsHeldUp(s):
+		all = append(all, ProgressLine{Text: "cannot continue its verification while it is waiting", Share: -1})
 	case v.IsRunning():
 		a := ProgressLine{Text: "is being verified: " + human.Pluralize(int(v.Checked), "document") + " so far", Share: -1}
 		if s.Documents > 0 {
@@ -60,6 +62,9 @@ func ProgressLinesOfStore(s *api.Store) (all []ProgressLine) {
 		describeTableTracking(s.Tables), describeBusyTables(s), describeLastPass(s.Reconciliation))
 }
 
+// IsHeldUp reports whether a store does no work on its live documents.
+func IsHeldUp(s *api.Store) bool { return s.State == api.StoreWaiting && !s.Updates.Continue() }
+
 // FormatVerificationResult formats the result of a verification.
 func FormatVerificationResult(v *record.Verification) string {
 	checked := " (" + human.Pluralize(int(v.Checked), "document") + " checked)"
@@ -70,6 +75,8 @@ func FormatVerificationResult(v *record.Verification) string {
 	}
 
 	switch {
+	case v.Differences() > 0 && slices.Contains(v.Examples, api.Hidden):
+		return appendIfMissing(v.Summary(), "; ", omitted)
 	case v.Differences() > 0:
 		return appendIfMissing(v.Summary()+" (examples: "+human.ListUpTo(v.Examples, len(v.Examples))+")", "; ", omitted)
 	case omitted != "":
@@ -78,14 +85,31 @@ func FormatVerificationResult(v *record.Verification) string {
 	return "it matches its query" + checked
 }
 
-// loadingStoreNames returns the names of the stores that are not fully loaded yet.
-func loadingStoreNames(s *api.Status) (names []string) {
-	for i := range s.Stores {
-		if s.Stores[i].State != api.StoreFollowing {
-			names = append(names, s.Stores[i].Name)
+// loadingStoresText returns a clause for the verdict, or "" if all stores are fully loaded. It is
+// about those whose documents are incomplete, if there are any.
+func loadingStoresText(stores []api.Store) string {
+	var incomplete, reindexed []string
+	for i := range stores {
+		switch s := &stores[i]; {
+		case s.State == api.StoreFollowing:
+		case s.Loading != nil && !s.Loading.Repair && s.StaleSeconds >= 0 && s.Loading.Why != "":
+			reindexed = append(reindexed, s.Name)
+		default:
+			incomplete = append(incomplete, s.Name)
 		}
 	}
-	return names
+
+	switch {
+	case len(incomplete) > 1:
+		return "stores " + human.ListUpTo(incomplete, 3) + " are still loading"
+	case len(incomplete) == 1:
+		return "store " + incomplete[0] + " is still loading"
+	case len(reindexed) > 1:
+		return "stores " + human.ListUpTo(reindexed, 3) + " are being reindexed; their current documents stay readable"
+	case len(reindexed) == 1:
+		return "store " + reindexed[0] + " is being reindexed; its current documents stay readable"
+	}
+	return ""
 }
 
 // uncheckedStoreNames returns the stores whose spot checks say nothing about their targets.

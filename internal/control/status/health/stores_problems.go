@@ -105,7 +105,7 @@ func buttonsFor(s *api.Store, c *condition.Condition) []StatusPageButton {
 		return PauseButtons(s)
 	case s.PausedSince != nil: // the pause blocks the other commands
 		return nil
-	case c.Kind == condition.Rejected:
+	case c.Kind == condition.Rejected && c.Effect != condition.Warns: // otherwise the retry is running
 		return button("Retry", "The rejected documents will be reloaded from the database and written again.", api.ManageStore{Do: "retry"})
 	case c.Kind == condition.HeldDeletes:
 		return button("Delete", "All documents that the query does not return are deleted.", api.ManageStore{Do: "adopt"})

@@ -20,7 +20,7 @@ type Verdict struct {
 
 // Evaluate returns the verdict on a status, with every problem that needs an operator's attention.
 func Evaluate(s *api.Status, now time.Time) Verdict {
-	found := UnmergedProblems(s)
+	found := append(UnmergedProblems(s), unconfirmedProblems(s)...)
 	blamePipelines(found, s)
 	found = moveToFront(found, func(p Problem) bool { return p.Grave })
 	AddSince(found, s)
@@ -38,7 +38,7 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 		}
 	}
 
-	loading := loadingStoreNames(s)
+	loading := loadingStoresText(s.Stores)
 	unmeasured := unmeasuredStoreNames(s)
 	unchecked := uncheckedStoreNames(s)
 	overdue := tablesLongAwaitingTurn(s.Gaps, now)
@@ -52,10 +52,8 @@ func Evaluate(s *api.Status, now time.Time) Verdict {
 	case farBehindText(s.Stores) != "":
 		v.Text = farBehindText(s.Stores)
 		v.Behind = true
-	case len(loading) > 1:
-		v.Text = published + "stores " + human.ListUpTo(loading, 3) + " are still loading"
-	case len(loading) > 0:
-		v.Text = published + "store " + loading[0] + " is still loading"
+	case loading != "":
+		v.Text = published + loading
 	case pendingBackfillsText(s) != "":
 		v.Text = published + pendingBackfillsText(s)
 	case len(overdue) > 0:
