@@ -114,6 +114,13 @@ func (s *Cluster) Status() (status api.Status) {
 	return status
 }
 
+// Events returns the events that the first running node knows.
+func (s *Cluster) Events() (all []api.Event) {
+	s.T.Helper()
+	s.Request(slices.Min(slices.Collect(maps.Keys(s.Running))), http.MethodGet, "/api/events", nil, &all)
+	return all
+}
+
 // Command sends an operator's command to a follower, if the cluster has any. It returns the error
 // of a refusal, or "".
 func (s *Cluster) Command(path string, command api.Command) string {

@@ -113,6 +113,7 @@ func describe(kind eventKind) *kindOfEvent {
 func (w *world) strike(e event) {
 	if describe(e.kind).strike(w, e) {
 		w.struck[e.kind]++
+		w.noteCause(e)
 		w.note("%s (lasts %s, table %s, reader %d)", e.kind, e.lasts, tableNames[e.table], e.reader)
 	}
 }

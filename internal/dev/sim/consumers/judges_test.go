@@ -31,6 +31,8 @@ const (
 	// cheap: the messages, the dead letters and the restarts stay within a bound that follows from
 	// the events.
 	cheap judge = "cheap"
+	// timely: no problem begins before its cause, or ends before its repair.
+	timely judge = "timely"
 )
 
 type verdict struct {
@@ -44,6 +46,8 @@ type judges struct {
 	wellSince time.Time // zero while the status has a problem, or announces a repair
 	// droppedAt holds how many messages there were when the status announced a table's truncate.
 	droppedAt map[string]int
+
+	times sim.Times
 }
 
 // settleWithin allows for the turn of a routine repair, the hour of a dropped table, and the skips
@@ -69,6 +73,7 @@ func (w *world) fail(j judge, format string, args ...any) {
 // judge reports whether the run has come to its end.
 func (w *world) judge(status *api.Status) (over bool) {
 	w.judgeDelayMessages(status)
+	w.judgeTimes(status)
 
 	switch {
 	case !sim.IsHealthy(*status) || announcesRepair(status):
@@ -89,6 +94,7 @@ func (w *world) judge(status *api.Status) (over bool) {
 
 	w.judgeRows()
 	w.judgeCost(status)
+	w.judgeEnds()
 	return len(w.steps) == 0
 }
 

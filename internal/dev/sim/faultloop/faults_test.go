@@ -28,6 +28,8 @@ type effect struct {
 	// felt reports whether the fault has met any work yet. It is nil if that is certain.
 	felt func() bool
 	end  func()
+
+	keeps string // see sim.Cause.Keeps
 }
 
 func faultKinds() []faultKind {
@@ -112,7 +114,7 @@ func (l *faultLoop) processNumber(host string) int {
 
 func killNode(l *faultLoop, id string, _ *fault) effect {
 	l.Kill(id)
-	return effect{end: func() { l.Revive(id) }}
+	return effect{end: func() { l.Revive(id) }, keeps: "Node " + id + " does not respond"}
 }
 
 func restartNode(l *faultLoop, id string, _ *fault) effect {

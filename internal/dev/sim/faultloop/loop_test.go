@@ -64,6 +64,7 @@ func runFaultLoops(t *testing.T, seeds ...uint64) {
 					l.correctRefusedRows()
 					l.awaitConvergence()
 				}
+				l.repeatLongOutage()
 			})
 		})
 	}
@@ -79,6 +80,8 @@ type faultLoop struct {
 	stores map[string]*loopStore
 	writer *sim.RandomWriter
 	struck map[string]bool // the victims of the faults that have not ended
+
+	times sim.Times
 
 	widened []string // the fields that have got a value of a wider type
 }
@@ -102,6 +105,7 @@ type fault struct {
 
 	victim       string
 	effect       effect
+	cause        *sim.Cause
 	began, ended time.Time
 }
 
@@ -215,10 +219,12 @@ func (l *faultLoop) beginFault(f *fault) {
 	l.struck[f.victim] = true
 	f.effect = f.strike(l, f.victim, f)
 	f.began = began
+	f.cause = l.times.Begin(sim.Cause{Keeps: f.effect.keeps})
 }
 
 func (l *faultLoop) endFault(f *fault) {
 	f.ended = time.Now()
+	f.cause.Repair()
 	delete(l.struck, f.victim)
 	f.effect.end()
 }
@@ -266,6 +272,7 @@ func (l *faultLoop) awaitConvergence() {
 	}
 
 	l.requireNoRepairs()
+	l.judgeTimes()
 }
 
 // divergence returns what is wrong with the targets or the status, or "".
