@@ -69,8 +69,8 @@ func newPipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// call sends a command, and decodes its result. It skips the events that arrive meanwhile.
-func (b *tab) call(method string, with params, result any) {
+// send sends a command, and does not wait for its result.
+func (b *tab) send(method string, with params) {
 	b.t.Helper()
 	b.lastID++
 
@@ -82,14 +82,25 @@ func (b *tab) call(method string, with params, result any) {
 	if err == nil {
 		_, err = b.requests.Write(append(text, 0))
 	}
+	if err != nil {
+		b.t.Fatalf("%s %v: %v", method, with, err)
+	}
+}
 
+// call sends a command, and decodes its result. It skips the events that arrive meanwhile.
+func (b *tab) call(method string, with params, result any) {
+	b.t.Helper()
+	b.send(method, with)
+
+	var text []byte
+	var err error
 	var answer struct {
 		ID     int
 		Result any
 		Error  any
 	}
 	for err == nil && answer.ID != b.lastID {
-		answer.Result = result
+		answer.Result, answer.Error = result, nil
 		if text, err = b.answers.ReadBytes(0); err == nil {
 			err = json.Unmarshal(text[:len(text)-1], &answer)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/control/api"
 	"github.com/kafkasync/kafkasync/internal/control/web"
 	"github.com/kafkasync/kafkasync/internal/lib/faultkind"
+	"github.com/kafkasync/kafkasync/internal/lib/step"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
@@ -209,7 +210,7 @@ func (v *visit) measureButtonsOnPhone() {
 func (v *visit) selectText() {
 	const command = "kafkasync run --node b"
 	silent := func(what string) api.LastError {
-		return api.LastErrorOf(&kafkasync.Fault{Kind: faultkind.NodeSilent, What: what, Fix: command})
+		return api.LastErrorOf(new(kafkasync.Fault{Kind: faultkind.NodeSilent, What: what}).WithFix(step.Command(command)))
 	}
 
 	v.open(v.site)

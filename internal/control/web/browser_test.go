@@ -95,6 +95,8 @@ func TestPage_WorksInBrowser(t *testing.T) {
 
 	t.Run("twenty stores", fitTwentyStores)
 	t.Run("over time", watchPagesOverTime)
+	t.Run("scenes", readScenes)
+	t.Run("read token", readWithReadToken)
 	t.Run("login", logInOnStorePage)
 	t.Run("buttons", pressButtons)
 	t.Run("store", func(t *testing.T) { useStorePage(t, hour["shop"]) })
