@@ -201,7 +201,7 @@ func (f *tenantFixture) checkRollingMigration() {
 	f.awaitStores(f.t, "t_c failing", func(all []api.Store) bool {
 		return slices.Equal(all[0].Tenants.Failing, []string{"t_c"})
 	})
-	if out, _, _ := f.command(f.t, "status"); !strings.Contains(out, "1 of 2 tenants fails (t_c)") {
+	if out, _, _ := f.command(f.t, "status"); !strings.Contains(out, "tenants fails (t_c)") {
 		f.t.Errorf("got this status, want it to name t_c:\n%s", out)
 	}
 

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/kafka/deadletter"
 	"github.com/kafkasync/kafkasync/internal/kafka/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/kafka/scan"
+	"github.com/kafkasync/kafkasync/internal/store/condition"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -112,6 +113,20 @@ func (t *letterTopic) read(ctx context.Context, reader scan.Reader) {
 }
 
 func (t *letterTopic) isDenied() bool { return rdkafka.IsCode(t.err, ck.ErrTopicAuthorizationFailed) }
+
+// inheritFailures keeps a topic that was unreadable for the last leader so, until a read succeeds.
+func (m *letterMonitor) inheritFailures(g *kafka.Group, lasting map[string]time.Time) {
+	for name := range letterTopicsOf(g) {
+		c := api.Condition{Part: api.PartConsumer, Names: []string{g.Name}}
+		c.Kind = condition.LettersUnread
+		c.Subject = name
+
+		since, lasts := lasting[c.ProblemIDs()[0]]
+		if t := m.topics[name]; lasts && t != nil {
+			t.failingSince = since.Add(-unreadableAfter)
+		}
+	}
+}
 
 // status returns the state of a group's dead-letter topics, sorted by name.
 func (m *letterMonitor) status(g *kafka.Group) (all []api.DeadLetters) {

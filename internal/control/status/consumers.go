@@ -211,6 +211,7 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 
 	for i := range groups {
 		g := &groups[i]
+		c.letters.inheritFailures(g, inherited)
 		one := c.describe(g)
 		state := groupSnapshot{at: now, lag: one.Lag, waiting: map[partitionOffset]time.Time{}}
 		before, known := c.seen[g.Name]
@@ -247,8 +248,8 @@ func (c *consumerMonitor) update(groups []kafka.Group, now time.Time) {
 	c.found.Store(&all)
 }
 
-// inheritedProblems returns when the groups that this leader sees for the first time became idle, by
-// problem ID. Such a group stays idle until its offsets move.
+// inheritedProblems returns the starts of the problems that an earlier leader has left, by ID. A
+// group that this leader sees for the first time stays idle until its offsets move.
 func (c *consumerMonitor) inheritedProblems(groups []kafka.Group) map[string]time.Time {
 	isNew := func(g kafka.Group) bool { return c.seen[g.Name].at.IsZero() }
 	if c.lastingProblems == nil || !slices.ContainsFunc(groups, isNew) {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/control/api"
+	"github.com/kafkasync/kafkasync/internal/kafka/group"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -103,5 +104,19 @@ func TestConsumers_StayIdleAfterLeaderChangeUntilTheyMove(t *testing.T) {
 		if got := c.status()[0].IdleSince; !got.Equal(tt.want) {
 			t.Errorf("poll %d: got it idle since %s, want %s", i, got, tt.want)
 		}
+	}
+}
+
+func TestDeadLetters_StayUnreadableAfterLeaderChange(t *testing.T) {
+	c := &consumerMonitor{lastingProblems: func() map[string]time.Time {
+		return map[string]time.Time{"consumer/indexer/letters-unread:dead": time.Now()}
+	}}
+	c.letters.topics = map[string]*letterTopic{"dead": {err: errors.New("too slow"), failingSince: time.Now()}}
+
+	topic := kafka.GroupTopic{Topic: "a", Reports: map[int32]group.Report{0: {DeadLetters: "dead"}}}
+	c.update([]kafka.Group{{Name: "indexer", Topics: []kafka.GroupTopic{topic}}}, time.Now())
+
+	if got := c.status()[0].DeadLetters; len(got) != 1 || got[0].Error == "" {
+		t.Errorf("got %+v, want the error at the first poll", got)
 	}
 }

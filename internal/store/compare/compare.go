@@ -41,7 +41,7 @@ type Config struct {
 
 	OnRetry   func() // clears the error of the previous attempt at a pass
 	OnMissing func() // is called if a background pass misses documents in the target
-	// OnRestored is called before the end of a pass that has restored missing documents. It may be nil.
+	// OnRestored may be nil. It is called before a pass that has restored missing documents ends.
 	OnRestored func(ctx context.Context)
 
 	Wake   func() // runs the generation's tasks without waiting for the next report

@@ -335,7 +335,7 @@ func (b *binlogConn) timeoutFault() error {
 		return nil
 	}
 
-	return faults.NoResponseFault(kafkasync.Wait, "source.mysql.url", fmt.Errorf("it has sent nothing for %s", silent.Round(time.Second)))
+	return faults.NoResponseFault(kafkasync.Wait, "the source's url", fmt.Errorf("it has sent nothing for %s", silent.Round(time.Second)))
 }
 
 // RecordServerResponse is called when the server has responded to the monitor's session. The

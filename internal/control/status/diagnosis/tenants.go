@@ -100,7 +100,12 @@ func describeCauses(causes map[string]condition.Text, tenants int) (text conditi
 	var sorted []condition.Text
 	for _, name := range slices.Sorted(maps.Keys(causes)) {
 		cause := causes[name]
-		lines = append(lines, name+": "+cause.Fault().What)
+		line := cause.Fault().What
+		if tenants > 1 {
+			line = name + ": " + line
+		}
+
+		lines = append(lines, line)
 		sorted = append(sorted, cause)
 		text.Reason = cmp.Or(text.Reason, cause.Reason)
 	}
