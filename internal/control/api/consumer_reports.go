@@ -21,6 +21,8 @@ type DeadLetters struct {
 	Open  int       `json:"open"`
 	More  bool      `json:"more,omitempty"` // there were too many to count, so Open is a lower bound
 	Since time.Time `json:"since,omitzero"` // when the oldest of them was opened
+	// Reading is set while the leader has not reached the topic's end, and has no Error yet.
+	Reading bool `json:"reading,omitempty"`
 
 	// Error says why the leader cannot read the topic. Open may then be outdated.
 	Error          string `json:"error,omitempty"`

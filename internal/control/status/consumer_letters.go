@@ -161,6 +161,7 @@ func (m *letterMonitor) status(g *kafka.Group) (all []api.DeadLetters) {
 		if t.isDenied() || t.err != nil && time.Since(t.failingSince) >= unreadableAfter {
 			shown.Error = t.err.Error()
 		}
+		shown.Reading = t.err != nil && shown.Error == ""
 		all = append(all, shown)
 	}
 	return all

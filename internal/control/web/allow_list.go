@@ -97,7 +97,7 @@ func (l *allowList) allowCluster() {
 
 	l.allow(api.Consumer{}, "Group Running Lag LagSeconds LagDenied IdleSeconds IdleSince CatchUpSeconds Rebuild")
 	l.allow(api.StalledMessage{}, "Topic Partition Offset Failing")
-	l.allow(api.DeadLetters{}, "Topic Open More Since NodesDenied ConsumerDenied DeleteDenied")
+	l.allow(api.DeadLetters{}, "Topic Open More Since Reading NodesDenied ConsumerDenied DeleteDenied")
 	l.allow(api.ConsumerTopic{}, "Topic Lag IgnoresSweeps RebuildRows")
 	l.allow(api.ExpiredConsumer{}, "Group Since Returned Cause Topics Rebuilding RebuildFailed")
 	l.allow(api.UncheckedConsumers{}, "Since Groups Denied Unremembered")

@@ -78,7 +78,7 @@ func IsUnchecked(s *api.Status, id string) bool {
 		return one != nil && isUncheckedInStore(s, one, condition.Kind(path.Base(id)))
 	case isFromConsumerPoll(id):
 		hasTopics := slices.ContainsFunc(s.Pipelines, func(p api.Pipeline) bool { return len(p.Topics) > 0 })
-		return !s.ConsumersKnown && hasTopics || isUnlisted(s, id)
+		return !s.ConsumersKnown && hasTopics || isUnlisted(s, id) || isReadingLetters(s, id)
 	}
 	return false
 }
@@ -112,6 +112,15 @@ func isUnlisted(s *api.Status, id string) bool {
 	isIncomplete := s.UncheckedConsumers != nil && !s.UncheckedConsumers.Since.IsZero()
 	return isIncomplete && !slices.ContainsFunc(s.Consumers, func(c api.Consumer) bool {
 		return strings.HasPrefix(id, api.ProblemID(api.PartConsumer, c.Group, ""))
+	})
+}
+
+// isReadingLetters reports whether a problem is about dead letters that the leader has yet to count.
+func isReadingLetters(s *api.Status, id string) bool {
+	return slices.ContainsFunc(s.Consumers, func(c api.Consumer) bool {
+		return slices.ContainsFunc(c.DeadLetters, func(d api.DeadLetters) bool {
+			return d.Reading && id == api.ProblemID(api.PartConsumer, c.Group, string(condition.DeadLetters)+":"+d.Topic)
+		})
 	})
 }
 
