@@ -33,7 +33,7 @@ func SkipBacklog(ctx context.Context, cfg Config, name string, topics []string) 
 		return fmt.Errorf("fetching the offsets of consumer %s: Kafka has returned none", name)
 	}
 
-	positions, err := positionsAtEnd(&listing.Groups[0])
+	positions, err := listing.Groups[0].PositionsAfterSkip()
 	if err != nil {
 		return err
 	}
@@ -52,8 +52,9 @@ func SkipBacklog(ctx context.Context, cfg Config, name string, topics []string) 
 	return nil
 }
 
-// positionsAtEnd omits a partition without a commit, which has no report to extend.
-func positionsAtEnd(g *Group) (positions []rdkafka.Position, _ error) {
+// PositionsAfterSkip returns what SkipBacklog commits. It omits a partition without a commit, which
+// has no report to extend.
+func (g *Group) PositionsAfterSkip() (positions []rdkafka.Position, _ error) {
 	for i := range g.Topics {
 		t := &g.Topics[i]
 		switch {

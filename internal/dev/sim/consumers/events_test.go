@@ -107,7 +107,7 @@ func eventKinds() []kindOfEvent {
 }
 
 func describe(kind eventKind) *kindOfEvent {
-	return slicesx.Find(append(eventKinds(), notifierEventKinds()...), func(k kindOfEvent) bool { return k.kind == kind })
+	return slicesx.Find(slices.Concat(eventKinds(), notifierEventKinds(), backlogEventKinds()), func(k kindOfEvent) bool { return k.kind == kind })
 }
 
 func (w *world) strike(e event) {
