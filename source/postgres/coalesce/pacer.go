@@ -15,11 +15,11 @@ const (
 	// lookBytes is how much is read between two looks at the socket's counters.
 	lookBytes = 16 << 10
 	// Segments are small if at least minSegments of them average less than smallSegmentBytes.
-	minSegments, smallSegmentBytes = 32, 512
+	minSegments, smallSegmentBytes = 32, 1024
 
 	// A pause lasts as long as reading pauseBytes took before. Meanwhile the server fills
 	// smallBuffer several times over, but not a usual send buffer.
-	pauseBytes, maxPause = 4 * smallBuffer, 50 * time.Millisecond
+	pauseBytes, maxPause = 8 * smallBuffer, 50 * time.Millisecond
 
 	// smallBuffer must hold a whole segment, which has 64 KiB on loopback. Otherwise the server
 	// sends only when it probes the window, five times a second.

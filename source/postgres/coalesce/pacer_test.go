@@ -115,7 +115,7 @@ func TestPacer_LeavesConnectionAloneWherePausesCannotHelp(t *testing.T) {
 	}{
 		{"caught up", func(*server) {}, false},
 		{"distant server", func(s *server) { s.roundTrip = 2 * time.Millisecond }, true},
-		{"wide rows", func(s *server) { s.messageBytes = 1000 }, true},
+		{"wide rows", func(s *server) { s.messageBytes = 1400 }, true},
 	}
 
 	for _, tt := range tests {
