@@ -125,7 +125,7 @@ func TestLoad_ReadsFullExampleFile(t *testing.T) {
 
 	expect(t, "kafka", c.Kafka, kafka.Config{
 		Brokers: []string{"127.0.0.1:9092"},
-		Topics:  kafka.Topics{Create: true, Replication: -1, Delay: 5 * time.Minute},
+		Topics:  kafka.Topics{Create: true, Partitions: 12, Replication: -1, Delay: 5 * time.Minute},
 	})
 
 	expect(t, "postgres", c.Pipelines[0].Postgres, postgres.Config{
