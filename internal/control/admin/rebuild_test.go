@@ -63,7 +63,10 @@ func TestRebuildConsumer_RunsOnceAndIsSteeredAsOne(t *testing.T) {
 			t.Errorf("after %s: got %v, want %v", step.do, got, want)
 		}
 	}
-	n.ExpectRefusal(t, api.ChangeBackfillState{For: "indexer", Do: "pause"})
+
+	if refusal := n.ExpectRefusal(t, api.ChangeBackfillState{For: "indexer", Do: "pause"}); refusal.Code != api.NotFound {
+		t.Errorf("got %v, want no unfinished backfill", refusal)
+	}
 }
 
 func TestConsumerCommands_ReachOnlyListedGroupsAndTheirTopics(t *testing.T) {

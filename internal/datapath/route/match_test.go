@@ -118,7 +118,7 @@ func TestMatch_HandlesDotInTableName(t *testing.T) {
 	}
 
 	want := []route.Topic{
-		{Name: "c.d", Tables: []string{`"a.b"."c.d"`}, Truncates: true},
+		{Name: "c.d", Tables: []string{`"a.b"."c.d"`}, Truncates: true, OfWildcard: true},
 		{Name: "public-v1.orders", Tables: []string{`public."v1.orders"`}, Truncates: true},
 	}
 	if !reflect.DeepEqual(topics, want) {

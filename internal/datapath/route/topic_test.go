@@ -34,12 +34,12 @@ func TestTopics_ListsTopicsOfGivenTablesAndOfTablesNamedInRules(t *testing.T) {
 	}
 
 	want := []route.Topic{
-		{Name: "old_orders", Tables: []string{"public.old_orders"}, Tombstones: true},
+		{Name: "old_orders", Tables: []string{"public.old_orders"}, Tombstones: true, OfWildcard: true},
 		{
 			Name: "search", Tables: []string{"public.articles", "public.products"}, Delay: time.Hour, Truncates: true,
 			Named: true,
 		},
-		{Name: "shop.orders", Tables: []string{"public.orders"}, Truncates: true},
+		{Name: "shop.orders", Tables: []string{"public.orders"}, Truncates: true, OfWildcard: true},
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)

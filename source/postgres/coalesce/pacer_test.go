@@ -38,7 +38,7 @@ func (s *server) setReadBuffer(bytes int) {
 
 // work lets time pass, in which the server writes messages until its send buffer is full.
 func (s *server) work(d time.Duration) {
-	time.Sleep(d)
+	synctest.Sleep(d)
 
 	for s.credit += d; s.credit > 0 && s.unsent < s.sendBuffer; s.credit -= decodeTime {
 		s.unsent += s.messageBytes
