@@ -51,7 +51,7 @@ func loadsOf(stores []api.Store) (all []fact) {
 			continue
 		}
 
-		var stage, does, why string
+		var stage, does string
 		at := s.LoadedAt
 		if s.Loading != nil {
 			at = s.Loading.Since
@@ -63,12 +63,15 @@ func loadsOf(stores []api.Store) (all []fact) {
 		case s.Loading.Why == "":
 			stage, does = "loading", "began its initial load"
 		case s.Loading.Repair:
-			stage, does, why = "repairing", "began a repair", ", because "+s.Loading.Why
+			stage, does = "repairing", "began a repair"
 		default:
-			stage, does, why = "reindexing", "began a reindex", ", because "+s.Loading.Why
+			stage, does = "reindexing", "began a reindex"
 		}
 
-		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, AfterStore: " " + does + why, ForVisitors: " " + does}
+		e := api.Event{Time: at, Kind: api.EventLoad, Store: s.Name, AfterStore: " " + does, ForVisitors: " " + does}
+		if s.Loading != nil && s.Loading.Why != "" {
+			e.AfterStore += ", because " + s.Loading.Why
+		}
 		e.NameStores()
 		all = append(all, newFact("load/"+s.Name+"/"+s.Generation+"/"+stage, e))
 	}
