@@ -84,8 +84,7 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 		return nil
 	}
 
-	quiet := slog.New(slog.DiscardHandler)
-	registry, err := schema.New(cfg.Registry, quiet)
+	registry, err := schema.New(cfg.Registry, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf(finding.Registry, err)}
 	}
@@ -95,7 +94,7 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 
 	// Errors from opening the database or describing its tables are ignored here, because Check
 	// reports them.
-	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name), Selector: router, Logger: quiet})
+	db, err := openQuietly(cfg, p, router)
 	if err != nil || len(tables) == 0 {
 		return registry.Check(ctx, nil)
 	}

@@ -70,6 +70,11 @@ func open(cfg *config.Config, p config.Pipeline, o openOptions) (Source, error) 
 	})
 }
 
+// openQuietly is open for a command that only asks the database, and logs nothing.
+func openQuietly(cfg *config.Config, p config.Pipeline, sel source.Selector) (Source, error) {
+	return open(cfg, p, openOptions{Application: applicationName(cfg, p.Name), Selector: sel, Logger: slog.New(slog.DiscardHandler)})
+}
+
 // New returns the source of a pipeline for this node, without connecting. If skipUndecodable is
 // set, the source skips changes that it cannot decode and records them as missed; otherwise the
 // pipeline stops at such a change.

@@ -2,7 +2,6 @@ package database
 
 import (
 	"context"
-	"log/slog"
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/source"
@@ -12,7 +11,7 @@ import (
 func Describe(
 	ctx context.Context, cfg *config.Config, p config.Pipeline, sel source.Selector, tables []string,
 ) (map[string]source.Description, error) {
-	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name), Selector: sel, Logger: slog.New(slog.DiscardHandler)})
+	db, err := openQuietly(cfg, p, sel)
 	if err != nil {
 		return nil, err
 	}

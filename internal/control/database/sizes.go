@@ -2,7 +2,6 @@ package database
 
 import (
 	"context"
-	"log/slog"
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/datapath/route"
@@ -34,7 +33,11 @@ func SmallTopics(ctx context.Context, db source.Sizer, topics []route.Topic) ([]
 
 // SmallTopicsOf is SmallTopics for a pipeline that does not run.
 func SmallTopicsOf(ctx context.Context, cfg *config.Config, p config.Pipeline, router *route.Router, topics []route.Topic) ([]string, error) {
-	db, err := open(cfg, p, openOptions{Application: applicationName(cfg, p.Name), Selector: router, Logger: slog.New(slog.DiscardHandler)})
+	if cfg.Kafka.Topics.Partitions > 0 { // no size matters
+		return nil, nil
+	}
+
+	db, err := openQuietly(cfg, p, router)
 	if err != nil {
 		return nil, err
 	}
