@@ -70,7 +70,7 @@ func (g *consumerGroupFlags) skipBacklog(ctx context.Context, cmd *cobra.Command
 // chooseTopicsToSkip returns the named topics, or else those that are cheaper to rebuild. It fails
 // unless the nodes would rebuild all of them.
 func chooseTopicsToSkip(status *api.Status, name string, named []string) ([]api.ConsumerTopic, error) {
-	c := slicesx.Find(status.Consumers, func(c api.Consumer) bool { return c.Group == name })
+	c := status.Consumer(name)
 	if c == nil {
 		return nil, &kafkasync.Fault{
 			What: "the leader knows no consumer " + name,

@@ -110,7 +110,7 @@ func (c *storeCoordinator) canCompare(gen *record.Generation) bool {
 func (l *Leader) cancelBackfills(ctx context.Context, name string, generations []string, m *supervisor.Pipeline) error {
 	for _, b := range m.Backfills.View().Backfills {
 		obsolete := slices.ContainsFunc(generations, func(generation string) bool { return b.For == l.stores.Group(name, generation) })
-		if !obsolete || b.State != backfill.Running && b.State != backfill.Paused {
+		if !obsolete || !b.IsUnfinished() {
 			continue
 		}
 

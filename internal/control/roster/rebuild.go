@@ -152,7 +152,7 @@ func (t *topicEntry) awaitBackfills(group, topic string, with rebuilder, now tim
 	var isUnfinished, isBroken bool
 	for _, of := range with.tablesOf(topic) {
 		for _, b := range with.rebuildsOf(group, of) {
-			isUnfinished = isUnfinished || b.State == backfill.Running || b.State == backfill.Paused
+			isUnfinished = isUnfinished || b.IsUnfinished()
 			isBroken = isBroken || hasEndedEarly(b) && !b.Ended.Before(t.RebuildSince)
 		}
 	}

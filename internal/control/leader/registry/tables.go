@@ -106,7 +106,7 @@ func IsCapturingTenants(gen *record.Generation, m *supervisor.Pipeline) bool {
 
 // IsOpenTouchOf reports whether b is an unfinished touch backfill that republishes rows of a table.
 func IsOpenTouchOf(m *supervisor.Pipeline, b *backfill.Backfill, table string) bool {
-	if !b.Kind.CarriesChanges() || b.State != backfill.Running && b.State != backfill.Paused {
+	if !b.Kind.CarriesChanges() || !b.IsUnfinished() {
 		return false
 	}
 	return b.Table == table || slices.Contains(m.Router.TablesRepublishedByChangeTo(b.Table), table)
